@@ -91,54 +91,65 @@ fn validate_pod_affinity_term(errors: &mut ErrorList, term: &Value, path: &Field
 }
 
 pub(super) fn validate_node_selector(errors: &mut ErrorList, selector: &Value, path: &FieldPath<'_>) {
-    if items(selector, "nodeSelectorTerms").is_empty() {
-        let detail = "must have at least one node selector term";
-        errors.add(FieldError::required(path.child("nodeSelectorTerms"), detail));
-    }
+    errors.require_items(selector, path, "nodeSelectorTerms", "must have at least one node selector term");
     for (path, term) in each(selector, path, "nodeSelectorTerms") {
-        validate_node_selector_term(errors, term, &path, true);
+        validate_required_term(errors, term, &path);
     }
 }
 
-fn validate_preference(errors: &mut ErrorList, term: &Value, path: &FieldPath<'_>) {
-    validate_node_selector_term(errors, term, path, false);
-}
-
-/// Validates a node selector term. With `strict`, the values must be valid label values.
-fn validate_node_selector_term(errors: &mut ErrorList, term: &Value, path: &FieldPath<'_>, strict: bool) {
+fn validate_required_term(errors: &mut ErrorList, term: &Value, path: &FieldPath<'_>) {
     for (path, requirement) in each(term, path, "matchExpressions") {
-        let count = items(requirement, "values").len();
-        let values = || path.child("values");
-        match text(requirement, "operator") {
-            "In" | "NotIn" if count == 0 => {
-                let detail = "must be specified when `operator` is 'In' or 'NotIn'";
-                errors.add(FieldError::required(values(), detail));
-            }
-            "Exists" | "DoesNotExist" if count > 0 => {
-                let detail = "may not be specified when `operator` is 'Exists' or 'DoesNotExist'";
-                errors.add(FieldError::forbidden(values(), detail));
-            }
-            "Gt" | "Lt" if count != 1 => {
-                let detail = "must be specified single value when `operator` is 'Lt' or 'Gt'";
-                errors.add(FieldError::required(values(), detail));
-            }
-            "In" | "NotIn" | "Exists" | "DoesNotExist" | "Gt" | "Lt" => {}
-            other => errors.add(invalid_operator_error(&path, other)),
-        }
-        errors.check_format(&path, "key", text(requirement, "key"), names::label_key);
-        for (path, value) in each(requirement, &path, "values").filter(|_| strict) {
+        validate_match_expression(errors, requirement, &path);
+        for (path, value) in each(requirement, &path, "values") {
             errors.add_invalid(&path, value, names::label_value(value.as_str().unwrap_or_default()));
         }
     }
+    validate_match_fields(errors, term, path);
+}
+
+/// Validates a preferred node selector term. Unlike in a required term, its values need not be valid label values.
+fn validate_preference(errors: &mut ErrorList, term: &Value, path: &FieldPath<'_>) {
+    for (path, requirement) in each(term, path, "matchExpressions") {
+        validate_match_expression(errors, requirement, &path);
+    }
+    validate_match_fields(errors, term, path);
+}
+
+/// Validates the operator, the number of values and the key of a requirement on node labels.
+fn validate_match_expression(errors: &mut ErrorList, requirement: &Value, path: &FieldPath<'_>) {
+    let count = items(requirement, "values").len();
+    let values_path = path.child("values");
+    match text(requirement, "operator") {
+        "In" | "NotIn" if count == 0 => {
+            let detail = "must be specified when `operator` is 'In' or 'NotIn'";
+            errors.add(FieldError::required(values_path, detail));
+        }
+        "Exists" | "DoesNotExist" if count > 0 => {
+            let detail = "may not be specified when `operator` is 'Exists' or 'DoesNotExist'";
+            errors.add(FieldError::forbidden(values_path, detail));
+        }
+        "Gt" | "Lt" if count != 1 => {
+            let detail = "must be specified single value when `operator` is 'Lt' or 'Gt'";
+            errors.add(FieldError::required(values_path, detail));
+        }
+        "In" | "NotIn" | "Exists" | "DoesNotExist" | "Gt" | "Lt" => {}
+        other => errors.add(invalid_operator_error(path, other)),
+    }
+    errors.check_format(path, "key", text(requirement, "key"), names::label_key);
+}
+
+/// Validates a term's `matchFields`, which can select nodes only by name.
+fn validate_match_fields(errors: &mut ErrorList, term: &Value, path: &FieldPath<'_>) {
     for (path, requirement) in each(term, path, "matchFields") {
         let operator = text(requirement, "operator");
-        let key = text(requirement, "key");
         if !matches!(operator, "In" | "NotIn") {
             errors.add(invalid_operator_error(&path, operator));
         } else if items(requirement, "values").len() != 1 {
             let detail = "must be only one value when `operator` is 'In' or 'NotIn' for node field selector";
             errors.add(FieldError::required(path.child("values"), detail));
         }
+
+        let key = text(requirement, "key");
         if key != "metadata.name" {
             errors.add(FieldError::invalid(path.child("key"), key, "not a valid field selector key"));
             continue;
@@ -156,16 +167,20 @@ fn invalid_operator_error(path: &FieldPath<'_>, operator: &str) -> FieldError {
 /// Validates a pod spec's `topologySpreadConstraints`.
 pub(super) fn validate_topology_spread(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
     // Of several duplicate constraints, all but the last are reported.
-    let last: BTreeMap<_, usize> =
+    let last_index_by_key: BTreeMap<_, usize> =
         items(spec, "topologySpreadConstraints").iter().map(constraint_key).zip(0..).collect();
-    for (at, (path, constraint)) in each(spec, path, "topologySpreadConstraints").enumerate() {
+
+    for (index, (path, constraint)) in each(spec, path, "topologySpreadConstraints").enumerate() {
         SPREAD_CONSTRAINT.apply(errors, constraint, &path);
+
         let (key, action) = constraint_key(constraint);
-        if last.get(&(key, action)).is_some_and(|last| *last > at) {
+        if last_index_by_key.get(&(key, action)).is_some_and(|last| *last > index) {
             let path = format!("{path}.{{topologyKey, whenUnsatisfiable}}");
             errors.add(FieldError::duplicate(path, format!("{{{key}, {action}}}")));
         }
-        if let Some(min_domains) = number(constraint, "minDomains").filter(|_| action != "DoNotSchedule") {
+        if action != "DoNotSchedule"
+            && let Some(min_domains) = number(constraint, "minDomains")
+        {
             let detail = format!("can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {action}");
             errors.add(FieldError::invalid(path.child("minDomains"), min_domains, detail));
         }

@@ -55,7 +55,7 @@ const ALLOCATION: &[FieldRule] = &[
 fn share_id_errors(id: &str) -> Vec<String> {
     let is_uuid = id.split('-').map(str::len).eq([8, 4, 4, 4, 12])
         && id.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f' | b'-'));
-    Vec::from_iter((!is_uuid).then(|| "must be a lowercase UUID in 8-4-4-4-12 format".to_owned()))
+    formats::error_unless(is_uuid, "must be a lowercase UUID in 8-4-4-4-12 format")
 }
 
 fn interface_address_errors(given: &str) -> Vec<String> {
@@ -66,6 +66,7 @@ fn interface_address_errors(given: &str) -> Vec<String> {
     }
 }
 
+/// Returns the fields that identify an allocated device, in the order in which errors show them.
 fn device_id(device: &Value) -> [&str; 4] {
     ["driver", "pool", "device", "shareID"].map(|key| text(device, key))
 }
@@ -105,26 +106,33 @@ fn validate_device_statuses(errors: &mut ErrorList, status: &Value, path: &Field
 /// deleted gets no new consumers.
 fn validate_status_update(new: &Value, old: &Value) -> Vec<FieldError> {
     let mut errors = ErrorList::default();
-    let new_value = &new["status"];
-    let old_value = &old["status"];
-    let is_added = |consumer: &Value| !items(old_value, "reservedFor").contains(consumer);
-    if has(new_value, "allocation")
+    let new_status = &new["status"];
+    let old_status = &old["status"];
+
+    if has(new_status, "allocation")
         && has(&new["metadata"], "deletionTimestamp")
-        && items(new_value, "reservedFor").iter().any(is_added)
+        && adds_consumer(new_status, old_status)
     {
         let detail =
             "new entries may not be added while `deallocationRequested` or `deletionTimestamp` are set";
         errors.add(FieldError::forbidden("status.reservedFor", detail));
     }
+
+    // An allocation is validated only when it is set, since it cannot change afterwards.
     let path = &FieldPath::new("status.allocation");
-    match (&new_value["allocation"], &old_value["allocation"]) {
+    match (&new_status["allocation"], &old_status["allocation"]) {
         (Value::Null, _) => {}
-        (new_value, Value::Null) => {
-            validate_allocation(&mut errors, new_value, path, &new["spec"]["devices"])
+        (allocation, Value::Null) => {
+            validate_allocation(&mut errors, allocation, path, &new["spec"]["devices"])
         }
-        (new_value, old_value) => errors.immutable(new_value, old_value, path),
+        (allocation, old_allocation) => errors.immutable(allocation, old_allocation, path),
     }
     errors.0
+}
+
+fn adds_consumer(new_status: &Value, old_status: &Value) -> bool {
+    let old_consumers = items(old_status, "reservedFor");
+    items(new_status, "reservedFor").iter().any(|consumer| !old_consumers.contains(consumer))
 }
 
 fn validate_allocation(
@@ -134,14 +142,18 @@ fn validate_allocation(
     device_claim: &Value,
 ) {
     static CHECKS: LazyLock<CompiledFieldRules> = LazyLock::new(|| CompiledFieldRules::new(ALLOCATION));
+
+    // References to requests need the claim's spec, which the rule table cannot see.
     let devices = &allocation["devices"];
-    let here = path.child("devices");
-    for (path, result) in each(devices, &here, "results") {
+    let devices_path = path.child("devices");
+    for (path, result) in each(devices, &devices_path, "results") {
         device::validate_request_reference(errors, &result["request"], &path.child("request"), device_claim);
     }
-    for (path, config) in each(devices, &here, "config") {
-        each(config, &path, "requests")
-            .for_each(|(path, name)| device::validate_request_reference(errors, name, &path, device_claim));
+    for (path, config) in each(devices, &devices_path, "config") {
+        for (path, name) in each(config, &path, "requests") {
+            device::validate_request_reference(errors, name, &path, device_claim);
+        }
     }
+
     CHECKS.apply(errors, allocation, path);
 }

@@ -55,14 +55,30 @@ const SCALING_RULES: &[FieldRule] = &[
 const OBJECT_REFERENCE: &[FieldRule] =
     &[("kind|name", RequiredFormat(formats::path_segment)), ("apiVersion", Format(api_version_errors))];
 
-/// Each metric source type, with its field name and its checks.
-const METRIC_SOURCES: [(&str, &str, &[FieldRule]); 5] = [
-    ("Object", "object", OBJECT_METRIC),
-    ("External", "external", EXTERNAL_METRIC),
-    ("Pods", "pods", PODS_METRIC),
-    ("Resource", "resource", RESOURCE_METRIC),
-    ("ContainerResource", "containerResource", CONTAINER_RESOURCE_METRIC),
-];
+/// One variant of the `MetricSpec` union.
+struct MetricSource {
+    /// The value of `type` that selects this source.
+    ty: &'static str,
+    /// The field that describes the source.
+    field: &'static str,
+    rules: CompiledFieldRules,
+}
+
+impl MetricSource {
+    fn new(ty: &'static str, field: &'static str, rules: &[FieldRule]) -> Self {
+        Self { ty, field, rules: CompiledFieldRules::new(rules) }
+    }
+}
+
+static METRIC_SOURCES: LazyLock<[MetricSource; 5]> = LazyLock::new(|| {
+    [
+        MetricSource::new("Object", "object", OBJECT_METRIC),
+        MetricSource::new("External", "external", EXTERNAL_METRIC),
+        MetricSource::new("Pods", "pods", PODS_METRIC),
+        MetricSource::new("Resource", "resource", RESOURCE_METRIC),
+        MetricSource::new("ContainerResource", "containerResource", CONTAINER_RESOURCE_METRIC),
+    ]
+});
 
 const OBJECT_METRIC: &[FieldRule] = &[
     ("describedObject", Include(OBJECT_REFERENCE)),
@@ -130,21 +146,21 @@ fn validate_as_v2(errors: &mut ErrorList, v1: &Value, _: &FieldPath<'_>) {
 }
 
 fn validate_metric(errors: &mut ErrorList, metric: &Value, path: &FieldPath<'_>) {
-    static CHECKS: LazyLock<[CompiledFieldRules; 5]> =
-        LazyLock::new(|| METRIC_SOURCES.map(|(.., lines)| CompiledFieldRules::new(lines)));
-    let given = || METRIC_SOURCES.iter().zip(&*CHECKS).filter(|((_, field, _), _)| has(metric, field));
-    if let Some(((_, field, _), checks)) = given().next() {
-        checks.apply(errors, &metric[*field], &path.child(field));
+    // Only the first source that is set is validated in depth, whether or not `type` selects it.
+    let mut present = METRIC_SOURCES.iter().filter(|source| has(metric, source.field));
+    if let Some(source) = present.next() {
+        source.rules.apply(errors, &metric[source.field], &path.child(source.field));
     }
-    for (ty, field, _) in METRIC_SOURCES {
-        if metric["type"] == ty && !has(metric, field) {
-            errors.add(FieldError::required(
-                path.child(field),
-                "must populate information for the given metric source",
-            ));
-        } else if metric["type"] != ty && has(metric, field) && given().count() > 1 {
-            errors
-                .add(FieldError::forbidden(path.child(field), "must populate the given metric source only"));
+    let has_several_sources = present.next().is_some();
+
+    for source in METRIC_SOURCES.iter() {
+        let path = path.child(source.field);
+        let is_selected = metric["type"] == source.ty;
+        let is_set = has(metric, source.field);
+        if is_selected && !is_set {
+            errors.add(FieldError::required(path, "must populate information for the given metric source"));
+        } else if !is_selected && is_set && has_several_sources {
+            errors.add(FieldError::forbidden(path, "must populate the given metric source only"));
         }
     }
 }
@@ -153,17 +169,17 @@ fn validate_metric(errors: &mut ErrorList, metric: &Value, path: &FieldPath<'_>)
 /// kind in the core group.
 fn validate_target_group(errors: &mut ErrorList, target: &Value, path: &FieldPath<'_>) {
     let version = text(target, "apiVersion");
-    let holds = target["kind"] == "ReplicationController" || version.find('/').is_some_and(|at| at > 0);
-    errors.ensure(&path.child("apiVersion"), version, holds, "apiVersion must specify API group");
+    let has_group = version.split_once('/').is_some_and(|(group, _)| !group.is_empty());
+    if !has_group && target["kind"] != "ReplicationController" {
+        errors.invalid(&path.child("apiVersion"), version, "apiVersion must specify API group");
+    }
 }
 
-fn api_version_errors(given: &str) -> Vec<String> {
-    given
-        .matches('/')
-        .nth(1)
-        .map(|_| format!("unexpected GroupVersion string: {given}"))
-        .into_iter()
-        .collect()
+fn api_version_errors(api_version: &str) -> Vec<String> {
+    if api_version.matches('/').count() > 1 {
+        return vec![format!("unexpected GroupVersion string: {api_version}")];
+    }
+    Vec::new()
 }
 
 fn is_target_type(ty: &Value) -> bool {

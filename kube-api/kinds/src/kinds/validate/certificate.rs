@@ -14,7 +14,7 @@ use x509_parser::prelude::FromDer;
 
 use super::check::FieldConstraint::{AtLeast, OneOfIfSet, Required, Unique, With};
 use super::formats::FormatValidator;
-use super::{ErrorList, FieldConstraint, FieldPath, FieldRule, JsonLookupExt, each, names, text};
+use super::{ErrorList, FieldConstraint, FieldPath, FieldRule, each, items, names, text};
 
 pub(super) const SIGNING_REQUEST: &[FieldRule] = &[
     ("spec!", With(validate_request_pem)),
@@ -59,10 +59,11 @@ pub(super) fn signer_name_errors(name: &str) -> Vec<String> {
         ];
     };
     let mut messages = Vec::new();
-    for (part, check) in [(domain, names::dns1123_label as FormatValidator), (path, names::dns1123_subdomain)]
-    {
-        let wrong = part.split('.').find_map(|label| Some((label, check(label).into_iter().next()?)));
-        messages.extend(wrong.map(|(label, why)| format!("validating label {label:?}: {why}")));
+    if let Some(message) = first_label_error(domain, names::dns1123_label) {
+        messages.push(message);
+    }
+    if let Some(message) = first_label_error(path, names::dns1123_subdomain) {
+        messages.push(message);
     }
     if !domain.contains('.') {
         messages.push("should be a domain with at least two segments separated by dots".to_owned());
@@ -70,34 +71,47 @@ pub(super) fn signer_name_errors(name: &str) -> Vec<String> {
     messages
 }
 
-/// The well-known CSR condition types, each with whether it is an approval decision.
-const CONDITION_TYPES: [(&str, bool); 3] = [("Approved", true), ("Denied", true), ("Failed", false)];
+/// Returns the message for the first dot-separated label of `name` that `validate` rejects.
+fn first_label_error(name: &str, validate: FormatValidator) -> Option<String> {
+    for label in name.split('.') {
+        if let Some(reason) = validate(label).first() {
+            return Some(format!("validating label {label:?}: {reason}"));
+        }
+    }
+    None
+}
+
+/// The well-known CSR condition types, which must be `True` and cannot be removed.
+const CONDITION_TYPES: [&str; 3] = ["Approved", "Denied", "Failed"];
+/// The condition types that only the `approval` subresource may set.
+const APPROVAL_CONDITION_TYPES: [&str; 2] = ["Approved", "Denied"];
 
 /// Returns a CSR's conditions of the given type.
 fn conditions_of_type<'v>(request: &'v Value, ty: &str) -> Vec<&'v Value> {
-    let list = request.at("/status/conditions").and_then(Value::as_array).into_iter().flatten();
-    list.filter(|condition| text(condition, "type") == ty).collect()
+    items(&request["status"], "conditions").iter().filter(|condition| text(condition, "type") == ty).collect()
 }
 
 fn validate_conditions(errors: &mut ErrorList, request: &Value, old: &Value) {
     const PATH: &str = "status.conditions";
-    let status = request.get("status").unwrap_or(&Value::Null);
+
     let mut seen = BTreeSet::new();
-    for (path, condition) in each(status, &FieldPath::new("status"), "conditions") {
+    for (path, condition) in each(&request["status"], &FieldPath::new("status"), "conditions") {
         let ty = text(condition, "type");
         errors.required(condition, &path, "type");
-        let is_well_known = CONDITION_TYPES.iter().any(|(known, _)| *known == ty);
-        let known: &[&str] = if is_well_known { &["True"] } else { &["False", "True", "Unknown"] };
-        errors.one_of(condition, &path, "status", known);
+        let statuses: &[&str] =
+            if CONDITION_TYPES.contains(&ty) { &["True"] } else { &["False", "True", "Unknown"] };
+        errors.one_of(condition, &path, "status", statuses);
         if !seen.insert(ty) {
             errors.add(FieldError::duplicate(path.child("type"), ty));
         }
     }
+
     if seen.contains("Approved") && seen.contains("Denied") {
         let detail = "Approved and Denied conditions are mutually exclusive";
         errors.add(FieldError::invalid(PATH, "Denied", detail));
     }
-    for (ty, _) in CONDITION_TYPES {
+
+    for ty in CONDITION_TYPES {
         if conditions_of_type(request, ty).len() < conditions_of_type(old, ty).len() {
             let detail = format!("updates may not remove a condition of type {ty:?}");
             errors.add(FieldError::forbidden(PATH, detail));
@@ -117,29 +131,30 @@ pub(in crate::kinds) fn validate_approval_update(new: &Value, old: &Value) -> Ve
 pub(super) fn validate_status_update(new: &Value, old: &Value) -> Vec<FieldError> {
     let mut errors = ErrorList::default();
     validate_conditions(&mut errors, new, old);
-    for (ty, _) in CONDITION_TYPES.into_iter().filter(|(_, is_decision)| *is_decision) {
-        let new_value = conditions_of_type(new, ty);
-        let old_value = conditions_of_type(old, ty);
-        let action = match new_value.len().cmp(&old_value.len()) {
+
+    for ty in APPROVAL_CONDITION_TYPES {
+        let new_conditions = conditions_of_type(new, ty);
+        let old_conditions = conditions_of_type(old, ty);
+        let action = match new_conditions.len().cmp(&old_conditions.len()) {
             Ordering::Greater => "add",
-            Ordering::Equal if new_value != old_value => "modify",
+            Ordering::Equal if new_conditions != old_conditions => "modify",
+            // `validate_conditions` has already reported a removal.
             _ => continue,
         };
         let detail = format!("updates may not {action} a condition of type {ty:?}");
         errors.add(FieldError::forbidden("status.conditions", detail));
     }
-    let certificate =
-        |object: &Value| object.at("/status/certificate").and_then(Value::as_str).unwrap_or("").to_owned();
-    let new_value = certificate(new);
-    let old_value = certificate(old);
-    if new_value != old_value && !old_value.is_empty() {
-        let detail = "updates may not modify existing certificate content";
-        errors.add(FieldError::forbidden("status.certificate", detail));
-    }
-    if new_value != old_value
-        && let Some(detail) = certificate_chain_error(&new_value)
-    {
-        errors.add(FieldError::invalid("status.certificate", "<certificate data>", detail));
+
+    let new_certificate = text(&new["status"], "certificate");
+    let old_certificate = text(&old["status"], "certificate");
+    if new_certificate != old_certificate {
+        if !old_certificate.is_empty() {
+            let detail = "updates may not modify existing certificate content";
+            errors.add(FieldError::forbidden("status.certificate", detail));
+        }
+        if let Some(detail) = certificate_chain_error(new_certificate) {
+            errors.add(FieldError::invalid("status.certificate", "<certificate data>", detail));
+        }
     }
     errors.0
 }
@@ -158,5 +173,9 @@ fn certificate_chain_error(encoded: &str) -> Option<String> {
         }
         count += 1;
     }
-    (count == 0).then(|| "must contain at least one CERTIFICATE PEM block".to_owned())
+
+    if count == 0 {
+        return Some("must contain at least one CERTIFICATE PEM block".to_owned());
+    }
+    None
 }

@@ -7,10 +7,10 @@ use kube_api_schema::field::FieldError;
 use kube_api_schema::gates::BehaviorGate;
 use serde_json::Value;
 
-use super::checks::ValidatedField;
+use super::rule_tree::ValidatedField;
 use super::{ErrorList, FieldPath, formats, number};
 
-/// One rule of a validation table: a field path (see [`super::checks`]) and its check.
+/// One rule of a validation table: a field path (see [`super::rule_tree`]) and its check.
 pub(super) type FieldRule = (&'static str, FieldConstraint);
 
 /// A constraint on a value. An absent value passes, unless the variant says otherwise.
@@ -95,23 +95,20 @@ impl FieldConstraint {
                 errors.add(FieldError::required(path, ""))
             }
             Self::OneOf(list) | Self::Supported(list) => errors.check_supported(path, text, list),
-            Self::NotAbove(field, detail) => errors.ensure(
-                path,
-                cursor.as_number(),
-                cursor.as_number() <= number(cursor.parent, field).unwrap_or(0),
-                detail,
-            ),
-            Self::NonDecreasing(detail) => errors.ensure(
-                path,
-                cursor.as_number(),
-                cursor.as_number() >= cursor.old.as_i64().unwrap_or(0),
-                detail,
-            ),
+            Self::NotAbove(field, detail) => {
+                let max = number(cursor.parent, field).unwrap_or(0);
+                errors.ensure(path, cursor.as_number(), cursor.as_number() <= max, detail);
+            }
+            Self::NonDecreasing(detail) => {
+                let previous = cursor.old.as_i64().unwrap_or(0);
+                errors.ensure(path, cursor.as_number(), cursor.as_number() >= previous, detail);
+            }
             Self::Immutable => errors.immutable(value, cursor.old, path),
             Self::ForbidChange(detail) if value != cursor.old => {
                 errors.add(FieldError::forbidden(path, detail))
             }
             Self::Update(check) => errors.0.extend(check(value, cursor.old)),
+            // An absent value passes all remaining checks.
             _ if value.is_null() => {}
             Self::WithIfChanged(check) if value != cursor.old => check(errors, value, path),
             _ => self.run_if_present(errors, value, text, path),
@@ -120,26 +117,26 @@ impl FieldConstraint {
 
     /// Runs the checks that apply only to a present value.
     fn run_if_present(self, errors: &mut ErrorList, value: &Value, text: &str, path: &FieldPath<'_>) {
-        let n = value.as_i64().unwrap_or(0);
-        let list = value.as_array().map_or(&[][..], Vec::as_slice);
+        let integer = value.as_i64().unwrap_or(0);
+        let list = value.as_array().map(Vec::as_slice).unwrap_or_default();
         match self {
             Self::Forbidden(detail) => errors.add(FieldError::forbidden(path, detail)),
-            Self::Invalid(detail) => errors.ensure(path, value, false, detail),
+            Self::Invalid(detail) => errors.invalid(path, value, detail),
             Self::Satisfies(predicate, detail) => errors.ensure(path, value, predicate(value), detail),
-            Self::OneOfIfSet(list) => errors.check_supported(path, text, list),
-            Self::InRange(from, to) if !(from..=to).contains(&n) => {
-                errors.add(FieldError::invalid(
-                    path,
-                    n,
-                    format!("must be between {from} and {to}, inclusive"),
-                ));
+            Self::OneOfIfSet(allowed) => errors.check_supported(path, text, allowed),
+            Self::InRange(min, max) if !(min..=max).contains(&integer) => {
+                let detail = format!("must be between {min} and {max}, inclusive");
+                errors.add(FieldError::invalid(path, integer, detail));
             }
-            Self::NotNegative => errors.ensure(path, value, n >= 0 && !text.starts_with('-'), NOT_NEGATIVE),
-            Self::AtLeast(min, detail) => errors.ensure(path, n, n >= min, detail),
-            Self::AtMost(max, detail) => errors.ensure(path, n, n <= max, detail),
+            // A quantity is a string, so its sign is its first character.
+            Self::NotNegative if integer < 0 || text.starts_with('-') => {
+                errors.invalid(path, value, NOT_NEGATIVE);
+            }
+            Self::AtLeast(min, detail) => errors.ensure(path, integer, integer >= min, detail),
+            Self::AtMost(max, detail) => errors.ensure(path, integer, integer <= max, detail),
             Self::Format(_) if text.is_empty() => {}
-            Self::StrictFormat(of) | Self::Format(of) | Self::RequiredFormat(of) => {
-                errors.add_invalid(path, text, of(text))
+            Self::StrictFormat(validate) | Self::Format(validate) | Self::RequiredFormat(validate) => {
+                errors.add_invalid(path, text, validate(text))
             }
             Self::MaxBytes(max) if text.len() > max => errors.add(FieldError::too_long(path, max)),
             Self::MaxItems(max) if list.len() > max => {

@@ -80,15 +80,18 @@ fn validate_scheduling_tolerations(errors: &mut ErrorList, scheduling: &Value, p
 
 pub(super) fn validate_disruption_budget(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
     const FIELDS: [&str; 4] = ["minAvailable", "selector", "maxUnavailable", "unhealthyPodEvictionPolicy"];
-    let bounds = ["minAvailable", "maxUnavailable"].map(|key| (key, spec.get(key)));
-    if bounds.iter().all(|(_, bound)| bound.is_some()) {
+
+    if spec.get("minAvailable").is_some() && spec.get("maxUnavailable").is_some() {
         let detail = "minAvailable and maxUnavailable cannot be both set";
         errors.add(invalid_struct(path, &FIELDS, spec, detail));
     }
-    for (key, bound) in bounds.into_iter().filter_map(|(key, bound)| Some((key, bound?))) {
-        validate_int_or_percent(errors, bound, &path.child(key));
-        validate_at_most_100_percent(errors, bound, &path.child(key));
+    for key in ["minAvailable", "maxUnavailable"] {
+        if let Some(bound) = spec.get(key) {
+            validate_int_or_percent(errors, bound, &path.child(key));
+            validate_at_most_100_percent(errors, bound, &path.child(key));
+        }
     }
+
     if let Some(selector) = spec.get("selector") {
         label_selector(errors, selector, &path.child("selector"));
     }

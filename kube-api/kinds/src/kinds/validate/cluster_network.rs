@@ -33,29 +33,35 @@ pub(super) const API_SERVICE: &[FieldRule] = &[("", With(validate_api_service))]
 /// Validates that `text` is an IP address in canonical form.
 fn canonical_ip_errors(text: &str) -> Vec<String> {
     let Some(address) = formats::parse_ip(text) else { return formats::ip(text) };
-    let mapped = matches!(address, IpAddr::V6(v6) if v6.to_ipv4_mapped().is_some());
-    let detail = match () {
-        () if text.parse::<IpAddr>().is_err() => "must not have leading 0s".to_owned(),
-        () if mapped => "must not be an IPv4-mapped IPv6 address".to_owned(),
-        () if address.to_string() != text => format!("must be in canonical form ({:?})", address.to_string()),
-        () => return Vec::new(),
-    };
-    vec![detail]
+
+    // Leading zeros are the only thing that `parse_ip` accepts and the standard parser rejects.
+    if text.parse::<IpAddr>().is_err() {
+        return vec!["must not have leading 0s".to_owned()];
+    }
+    if formats::is_ipv4_mapped(address) {
+        return vec!["must not be an IPv4-mapped IPv6 address".to_owned()];
+    }
+    canonical_form_errors(text, &address.to_string())
 }
 
+/// Validates that `text` is a network in canonical CIDR form.
 fn canonical_cidr_errors(text: &str) -> Vec<String> {
     let Some(range) = formats::parse_cidr(text) else { return formats::cidr(text) };
-    let mapped = matches!(range.addr(), IpAddr::V6(v6) if v6.to_ipv4_mapped().is_some());
-    let detail = match () {
-        () if text.split('/').next().is_some_and(|start| start.parse::<IpAddr>().is_err()) => {
-            "must not have leading 0s in IP or prefix length".to_owned()
-        }
-        () if mapped => "must not have an IPv4-mapped IPv6 address".to_owned(),
-        () if range.addr() != range.network() => "must not have bits set beyond the prefix length".to_owned(),
-        () if range.to_string() != text => format!("must be in canonical form ({:?})", range.to_string()),
-        () => return Vec::new(),
-    };
-    vec![detail]
+
+    if text.split_once('/').is_some_and(|(address, _)| address.parse::<IpAddr>().is_err()) {
+        return vec!["must not have leading 0s in IP or prefix length".to_owned()];
+    }
+    if formats::is_ipv4_mapped(range.addr()) {
+        return vec!["must not have an IPv4-mapped IPv6 address".to_owned()];
+    }
+    if range.addr() != range.network() {
+        return vec!["must not have bits set beyond the prefix length".to_owned()];
+    }
+    canonical_form_errors(text, &range.to_string())
+}
+
+fn canonical_form_errors(text: &str, canonical: &str) -> Vec<String> {
+    if text == canonical { Vec::new() } else { vec![format!("must be in canonical form ({canonical:?})")] }
 }
 
 /// Validates a ServiceCIDR's `cidrs`: one CIDR, or one of each IP family.
@@ -63,16 +69,18 @@ fn validate_cidrs(errors: &mut ErrorList, spec: &Value, _: &FieldPath<'_>) {
     let path = &SPEC.child("cidrs");
     let list = items(spec, "cidrs");
     if list.len() > 2 {
-        return errors.add(FieldError::invalid(path, spec.clone(), "may only hold up to 2 values"));
+        errors.invalid(path, spec, "may only hold up to 2 values");
+        return;
     }
-    for (at, range) in list.iter().enumerate() {
+
+    for (index, range) in list.iter().enumerate() {
         let messages = canonical_cidr_errors(range.as_str().unwrap_or_default());
-        errors.add_invalid(&path.index(at), range, messages);
+        errors.add_invalid(&path.index(index), range, messages);
     }
-    let families =
-        list.iter().filter_map(|range| Some(formats::parse_cidr(range.as_str()?)?.addr().is_ipv4()));
-    if let [first, second] = families.collect::<Vec<_>>()[..]
-        && first == second
+
+    let ranges: Vec<_> = list.iter().filter_map(Value::as_str).filter_map(formats::parse_cidr).collect();
+    if let [first, second] = ranges.as_slice()
+        && first.addr().is_ipv4() == second.addr().is_ipv4()
     {
         let detail =
             "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64";
@@ -83,24 +91,21 @@ fn validate_cidrs(errors: &mut ErrorList, spec: &Value, _: &FieldPath<'_>) {
 /// Validates a ServiceCIDR update: existing CIDRs are immutable, but one of the other IP family may be added.
 fn validate_cidrs_update(new: &Value, old: &Value) -> Vec<FieldError> {
     const IMMUTABLE: &str = "field is immutable";
-    let list = |object: &Value| -> Vec<Value> {
-        object.at("/spec/cidrs").and_then(Value::as_array).cloned().unwrap_or_default()
-    };
-    let new_value = list(new);
-    let old_value = list(old);
-    if new_value.len() != old_value.len() && (old_value.len(), new_value.len()) != (1, 2) {
-        return vec![FieldError::invalid("spec.cidrs", new_value, IMMUTABLE)];
+    let new_cidrs = items(&new["spec"], "cidrs");
+    let old_cidrs = items(&old["spec"], "cidrs");
+
+    let becomes_dual_stack = old_cidrs.len() == 1 && new_cidrs.len() == 2;
+    if new_cidrs.len() != old_cidrs.len() && !becomes_dual_stack {
+        return vec![FieldError::invalid("spec.cidrs", new_cidrs.to_vec(), IMMUTABLE)];
     }
-    let changed = new_value
-        .iter()
-        .zip(&old_value)
-        .enumerate()
-        .filter(|(_, (new_value, old_value))| new_value != old_value);
-    changed
-        .map(|(at, (new_value, _))| {
-            FieldError::invalid(format!("spec.cidrs[{at}]"), new_value.clone(), IMMUTABLE)
-        })
-        .collect()
+
+    let mut errors = Vec::new();
+    for (index, (new_cidr, old_cidr)) in new_cidrs.iter().zip(old_cidrs).enumerate() {
+        if new_cidr != old_cidr {
+            errors.push(FieldError::invalid(format!("spec.cidrs[{index}]"), new_cidr.clone(), IMMUTABLE));
+        }
+    }
+    errors
 }
 
 /// Validates an APIService, which is either local or backed by a Service.
@@ -121,27 +126,31 @@ fn validate_api_service(errors: &mut ErrorList, object: &Value, _: &FieldPath<'_
         errors.check_format(SPEC, "group", group, names::dns1123_subdomain);
     }
     errors.check_format(SPEC, "version", version, names::dns1035_label);
-    for (key, max) in [("groupPriorityMinimum", 20_000), ("versionPriority", 1_000)] {
-        let priority = number(spec, key).unwrap_or_default();
-        if !(1..=max).contains(&priority) {
-            let detail = format!("must be positive and less than {max}");
-            errors.add(FieldError::invalid(format!("spec.{key}"), priority, detail));
-        }
-    }
+
+    validate_priority(errors, spec, "groupPriorityMinimum", MAX_GROUP_PRIORITY);
+    validate_priority(errors, spec, "versionPriority", MAX_VERSION_PRIORITY);
     validate_service_and_tls(errors, spec);
+}
+
+const MAX_GROUP_PRIORITY: i64 = 20_000;
+const MAX_VERSION_PRIORITY: i64 = 1_000;
+
+fn validate_priority(errors: &mut ErrorList, spec: &Value, key: &str, max: i64) {
+    let priority = number(spec, key).unwrap_or_default();
+    if !(1..=max).contains(&priority) {
+        errors.invalid(&SPEC.child(key), priority, &format!("must be positive and less than {max}"));
+    }
 }
 
 fn validate_service_and_tls(errors: &mut ErrorList, spec: &Value) {
     let bundle = text(spec, "caBundle");
     let skips_tls_verify = is_true(spec, "insecureSkipTLSVerify");
+
     let Some(service) = spec.get("service") else {
         if !bundle.is_empty() {
-            let value = format!("{} bytes", bundle.len() / 4 * 3);
-            errors.add(FieldError::invalid(
-                "spec.caBundle",
-                value,
-                "local APIServices may not have a caBundle",
-            ));
+            // The error shows the size of the bundle, and base64 encodes three bytes as four characters.
+            let size = format!("{} bytes", bundle.len() / 4 * 3);
+            errors.invalid(&SPEC.child("caBundle"), size, "local APIServices may not have a caBundle");
         }
         if skips_tls_verify {
             let detail = "local APIServices may not have insecureSkipTLSVerify";

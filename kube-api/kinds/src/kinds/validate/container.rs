@@ -28,6 +28,29 @@ pub(super) struct ContainerValidationContext<'v> {
     pub(super) restart_policy: &'v str,
 }
 
+/// The fields of a pod spec that list containers.
+pub(super) const CONTAINER_LISTS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
+
+const FORBIDDEN_EPHEMERAL_FIELDS: [&str; 9] = [
+    "ports",
+    "resources",
+    "resizePolicy",
+    "restartPolicy",
+    "restartPolicyRules",
+    "lifecycle",
+    "livenessProbe",
+    "readinessProbe",
+    "startupProbe",
+];
+
+/// Iterates over the init, regular and ephemeral containers of a pod spec, with their field paths.
+pub(super) fn all_containers<'v, 'p>(
+    spec: &'v Value,
+    path: &'p FieldPath<'p>,
+) -> impl Iterator<Item = (FieldPath<'p>, &'v Value)> {
+    CONTAINER_LISTS.into_iter().flat_map(move |list| each(spec, path, list))
+}
+
 /// Validates the fields that all types of container share.
 fn validate_container_common(
     errors: &mut ErrorList,
@@ -105,15 +128,9 @@ fn validate_resize_policy(
         if !seen.insert(resource) {
             errors.add(FieldError::duplicate(path, resource));
         }
-        for (value, supported) in
-            [(resource, ["cpu", "memory"]), (restart, ["NotRequired", "RestartContainer"])]
-        {
-            if value.is_empty() {
-                errors.add(FieldError::required(list, ""));
-            } else if !supported.contains(&value) {
-                errors.add(FieldError::not_supported(list, value, &supported));
-            }
-        }
+
+        validate_resize_value(errors, resource, &list, &["cpu", "memory"]);
+        validate_resize_value(errors, restart, &list, &["NotRequired", "RestartContainer"]);
         if restart_policy == "Never" && restart != "NotRequired" {
             let detail = "must be 'NotRequired' when `restartPolicy` is 'Never'";
             errors.add(FieldError::invalid(list, restart, detail));
@@ -121,37 +138,60 @@ fn validate_resize_policy(
     }
 }
 
+/// Requires one of the `supported` values in a resize policy. Errors have the path of the whole list.
+fn validate_resize_value(errors: &mut ErrorList, value: &str, list: &FieldPath<'_>, supported: &[&str]) {
+    if value.is_empty() {
+        errors.add(FieldError::required(list, ""));
+    } else {
+        errors.check_supported(list, value, supported);
+    }
+}
+
+/// Validates the regular, init and ephemeral containers of a pod spec, in that order.
 pub(super) fn validate_containers(
     errors: &mut ErrorList,
     spec: &Value,
     path: &FieldPath<'_>,
     pod: &ContainerValidationContext<'_>,
 ) {
-    if items(spec, "containers").is_empty() {
-        errors.add(FieldError::required(path.child("containers"), ""));
-    }
+    // Names must be unique across all three lists.
     let mut seen = BTreeSet::new();
-    for key in ["containers", "initContainers", "ephemeralContainers"] {
-        let before =
-            if key == "ephemeralContainers" && has(spec, key) { seen.clone() } else { BTreeSet::new() };
-        for (path, value) in each(spec, path, key) {
-            validate_container_common(errors, value, &path, pod);
-            let name = text(value, "name");
-            if !name.is_empty() && !seen.insert(name) {
-                errors.add(FieldError::duplicate(path.child("name"), name));
-            }
-            match key {
-                "containers" => {
-                    probe::validate_hooks_and_probes(errors, value, &path, pod.grace_period);
-                    restart::validate_restart_rules(errors, value, &path);
-                }
-                "initContainers" => validate_init_container(errors, value, &path, pod),
-                _ => validate_ephemeral_container(errors, value, &path, &before),
-            }
+
+    errors.require_items(spec, path, "containers", "");
+    for (path, container) in each(spec, path, "containers") {
+        validate_container_common(errors, container, &path, pod);
+        validate_unique_name(errors, container, &path, &mut seen);
+        probe::validate_hooks_and_probes(errors, container, &path, pod.grace_period);
+        restart::validate_restart_rules(errors, container, &path);
+    }
+    pod_spec::validate_host_ports(errors, items(spec, "containers"), &path.child("containers"));
+
+    for (path, container) in each(spec, path, "initContainers") {
+        validate_container_common(errors, container, &path, pod);
+        validate_unique_name(errors, container, &path, &mut seen);
+        validate_init_container(errors, container, &path, pod);
+    }
+
+    if has(spec, "ephemeralContainers") {
+        // An ephemeral container cannot target another ephemeral container.
+        let targets = seen.clone();
+        for (path, container) in each(spec, path, "ephemeralContainers") {
+            validate_container_common(errors, container, &path, pod);
+            validate_unique_name(errors, container, &path, &mut seen);
+            validate_ephemeral_container(errors, container, &path, &targets);
         }
-        if key == "containers" {
-            pod_spec::validate_host_ports(errors, items(spec, key), &path.child(key));
-        }
+    }
+}
+
+fn validate_unique_name<'v>(
+    errors: &mut ErrorList,
+    container: &'v Value,
+    path: &FieldPath<'_>,
+    seen: &mut BTreeSet<&'v str>,
+) {
+    let name = text(container, "name");
+    if !name.is_empty() && !seen.insert(name) {
+        errors.add(FieldError::duplicate(path.child("name"), name));
     }
 }
 
@@ -189,15 +229,20 @@ fn validate_ephemeral_container(
     if !target.is_empty() && !others.contains(target) {
         errors.add(FieldError::not_found(path.child("targetContainerName"), target));
     }
-    let forbidden_fields = "ports resources resizePolicy restartPolicy restartPolicyRules lifecycle livenessProbe readinessProbe startupProbe";
-    for key in forbidden_fields.split(' ').filter(|key| has(container, key)) {
-        if key != "resources" || container[key] != json!({}) {
+
+    for key in FORBIDDEN_EPHEMERAL_FIELDS {
+        // `resources` is not a pointer upstream, so Go clients send an empty object when it is unset.
+        let is_empty_resources = key == "resources" && container[key] == json!({});
+        if has(container, key) && !is_empty_resources {
             errors.add(FieldError::forbidden(path.child(key), DETAIL));
         }
     }
+
     for (path, mount) in each(container, path, "volumeMounts") {
-        for key in ["subPath", "subPathExpr"].into_iter().filter(|key| !text(mount, key).is_empty()) {
-            errors.add(FieldError::forbidden(path.child(key), DETAIL));
+        for key in ["subPath", "subPathExpr"] {
+            if !text(mount, key).is_empty() {
+                errors.add(FieldError::forbidden(path.child(key), DETAIL));
+            }
         }
     }
 }

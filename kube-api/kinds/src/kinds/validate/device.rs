@@ -136,10 +136,12 @@ fn validate_selector_expression(errors: &mut ErrorList, source: &Value, path: &F
 
 fn validate_exactly_or_first_available(errors: &mut ErrorList, request: &Value, path: &FieldPath<'_>) {
     let detail = "exactly one of `exactly` or `firstAvailable` is required";
-    match (has(request, "exactly"), items(request, "firstAvailable").is_empty()) {
-        (false, true) => errors.add(FieldError::required(path, detail)),
-        (true, false) => errors.ensure(path, (), false, &format!("{detail}, but multiple fields are set")),
-        _ => {}
+    let has_exactly = has(request, "exactly");
+    let has_first_available = !items(request, "firstAvailable").is_empty();
+    if has_exactly && has_first_available {
+        errors.invalid(path, Value::Null, &format!("{detail}, but multiple fields are set"));
+    } else if !has_exactly && !has_first_available {
+        errors.add(FieldError::required(path, detail));
     }
 }
 
@@ -150,9 +152,10 @@ fn validate_attribute_name(errors: &mut ErrorList, name: &Value, path: &FieldPat
 }
 
 fn validate_request_references(errors: &mut ErrorList, devices: &Value, path: &FieldPath<'_>) {
-    for (path, holder) in each(devices, path, "constraints").chain(each(devices, path, "config")) {
-        each(holder, &path, "requests")
-            .for_each(|(path, name)| validate_request_reference(errors, name, &path, devices));
+    for (path, entry) in each(devices, path, "constraints").chain(each(devices, path, "config")) {
+        for (path, name) in each(entry, &path, "requests") {
+            validate_request_reference(errors, name, &path, devices);
+        }
     }
 }
 
@@ -164,16 +167,28 @@ pub(super) fn validate_request_reference(
     devices: &Value,
 ) {
     let name = name.as_str().unwrap_or_default();
-    let mut found = Some(devices);
-    let mut list = "requests";
-    for part in name.splitn(3, '/') {
-        if name.matches('/').count() < 2 {
+    if name.matches('/').count() < 2 {
+        for part in name.split('/') {
             errors.add_invalid(path, name, names::dns1123_label(part));
         }
-        // Search at most 64 requests or subrequests: longer lists are rejected anyway.
-        found = found.and_then(|holder| items(holder, list).iter().take(64).find(|it| it["name"] == part));
+    }
+
+    if find_request(devices, name).is_none() {
+        let detail = "must be the name of a request in the claim or the name of a request and a subrequest separated by '/'";
+        errors.invalid(path, name, detail);
+    }
+}
+
+/// Looks up `request` or `request/subrequest` in a claim's `devices`.
+fn find_request<'v>(devices: &'v Value, name: &str) -> Option<&'v Value> {
+    // Longer lists are rejected anyway.
+    const MAX_SEARCHED: usize = 64;
+
+    let mut found = devices;
+    let mut list = "requests";
+    for part in name.splitn(3, '/') {
+        found = items(found, list).iter().take(MAX_SEARCHED).find(|request| request["name"] == part)?;
         list = "firstAvailable";
     }
-    let detail = "must be the name of a request in the claim or the name of a request and a subrequest separated by '/'";
-    errors.ensure(path, name, found.is_some(), detail);
+    Some(found)
 }

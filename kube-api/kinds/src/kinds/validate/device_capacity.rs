@@ -5,7 +5,7 @@ use kube_api_values::quantity::Quantity;
 use serde_json::Value;
 
 use super::check::FieldConstraint::{Forbidden, When, With};
-use super::{ErrorList, FieldPath, FieldRule, each, has, is_true, items};
+use super::{ErrorList, FieldPath, FieldRule, each, has, has_items, is_true, items};
 
 pub(super) const DEVICE: &[FieldRule] = &[
     ("", When(is_shared, &[("capacity[]", With(validate_request_policy))])),
@@ -24,34 +24,45 @@ fn is_shared(device: &Value) -> bool {
     is_true(device, "allowMultipleAllocations")
 }
 
+/// Parses a quantity given as a string or an integer.
 fn quantity(value: &Value) -> Option<Quantity> {
-    value.as_str().map_or_else(|| value.as_i64().map(Quantity::from), |text| text.parse().ok())
+    match value {
+        Value::String(text) => text.parse().ok(),
+        other => other.as_i64().map(Quantity::from),
+    }
 }
 
+/// Validates a `requestPolicy`, which limits requests to either `validValues` or a `validRange`.
 fn validate_request_policy(errors: &mut ErrorList, capacity: &Value, path: &FieldPath<'_>) {
     let policy = &capacity["requestPolicy"];
     let path = path.child("requestPolicy");
-    let total = quantity(&capacity["value"]).unwrap_or(Quantity::from(0));
-    let field = match (items(policy, "validValues").is_empty(), has(policy, "validRange")) {
-        (true, false) => return,
-        (true, true) => "validRange",
-        (false, false) => "validValues",
-        (false, true) => {
-            let detail = r#"exactly one policy can be specified, cannot specify "validValues" and "validRange" at the same time"#;
-            return errors.add(FieldError::forbidden(path, detail));
-        }
-    };
+    let has_values = has_items(policy, "validValues");
+    let has_range = has(policy, "validRange");
+
+    if !has_values && !has_range {
+        return;
+    }
+    if has_values && has_range {
+        let detail = r#"exactly one policy can be specified, cannot specify "validValues" and "validRange" at the same time"#;
+        errors.add(FieldError::forbidden(path, detail));
+        return;
+    }
+
+    let field = if has_range { "validRange" } else { "validValues" };
     let Some(default) = quantity(&policy["default"]) else {
-        return errors
-            .add(FieldError::required(path.child("default"), format!("required when {field} is defined")));
+        errors.add(FieldError::required(path.child("default"), format!("required when {field} is defined")));
+        return;
     };
-    if field == "validRange" {
+
+    let total = quantity(&capacity["value"]).unwrap_or(Quantity::from(0));
+    if has_range {
         validate_range(errors, &policy[field], &path.child(field), default, total);
     } else {
         validate_values(errors, policy, &path, default, total);
     }
 }
 
+/// Validates that `validValues` are ascending, do not exceed the capacity `total`, and include `default`.
 fn validate_values(
     errors: &mut ErrorList,
     policy: &Value,
@@ -62,32 +73,31 @@ fn validate_values(
     let values = items(policy, "validValues");
     let list_path = path.child("validValues");
     if values.len() > MAX_VALID_VALUES {
-        return errors.add(FieldError::too_many(list_path, values.len(), MAX_VALID_VALUES));
+        errors.add(FieldError::too_many(list_path, values.len(), MAX_VALID_VALUES));
+        return;
     }
+
     let mut previous = None;
     for (path, value) in each(policy, path, "validValues") {
         let amount = quantity(value);
         if amount.is_some() && amount == previous {
             errors.add(FieldError::duplicate(path, value.clone()));
         }
-        errors.ensure(&path, value, previous <= amount, "values must be sorted in ascending order");
-        errors.ensure(
-            &path,
-            value,
-            amount <= Some(total),
-            &format!("option is larger than capacity value: {total}"),
-        );
+        if amount < previous {
+            errors.invalid(&path, value, "values must be sorted in ascending order");
+        }
+        if amount > Some(total) {
+            errors.invalid(&path, value, &format!("option is larger than capacity value: {total}"));
+        }
         previous = amount;
     }
-    let is_listed = values.iter().any(|value| quantity(value) == Some(default));
-    errors.ensure(
-        &list_path,
-        default.to_string(),
-        is_listed,
-        "default value is not valid according to the requestPolicy",
-    );
+
+    if !values.iter().any(|value| quantity(value) == Some(default)) {
+        reject(errors, &list_path, default, "default value is not valid according to the requestPolicy");
+    }
 }
 
+/// Validates that a `validRange` does not exceed the capacity `total`, and includes `default`.
 fn validate_range(
     errors: &mut ErrorList,
     range: &Value,
@@ -95,33 +105,63 @@ fn validate_range(
     default: Quantity,
     total: Quantity,
 ) {
-    let [min, max, step] = ["min", "max", "step"].map(|key| quantity(&range[key]));
-    let Some(min) = min else {
-        return errors.add(FieldError::required(path.child("min"), "required when validRange is defined"));
+    let min_path = &path.child("min");
+    let Some(min) = quantity(&range["min"]) else {
+        errors.add(FieldError::required(min_path, "required when validRange is defined"));
+        return;
     };
-    let mut ensure = |field: &str, shown: Quantity, is_valid: bool, detail: String| {
-        errors.ensure(&path.child(field), shown.to_string(), is_valid, &detail);
-    };
-    ensure("min", min, min <= total, format!("min is larger than capacity value: {total}"));
-    ensure("min", default, min <= default, format!("default is less than min: {min}"));
+    if min > total {
+        reject(errors, min_path, min, &format!("min is larger than capacity value: {total}"));
+    }
+    if default < min {
+        reject(errors, min_path, default, &format!("default is less than min: {min}"));
+    }
+
+    let max_path = &path.child("max");
+    let max = quantity(&range["max"]);
     if let Some(max) = max {
-        ensure("max", min, min <= max, format!("min is larger than max: {max}"));
-        ensure("max", max, max <= total, format!("max is larger than capacity value: {total}"));
-        ensure("max", default, default <= max, format!("default is more than max: {max}"));
+        if min > max {
+            reject(errors, max_path, min, &format!("min is larger than max: {max}"));
+        }
+        if max > total {
+            reject(errors, max_path, max, &format!("max is larger than capacity value: {total}"));
+        }
+        if default > max {
+            reject(errors, max_path, default, &format!("default is more than max: {max}"));
+        }
     }
-    let Some(step) = step else { return };
+
+    let step_path = &path.child("step");
+    let Some(step) = quantity(&range["step"]) else { return };
     if step.nanos() <= 0 {
-        return ensure("step", step, false, "must be greater than zero".to_owned());
+        reject(errors, step_path, step, "must be greater than zero");
+        return;
     }
-    let first = min + step;
-    ensure("step", step, first <= total, format!("one step {first} is larger than capacity value: {total}"));
-    for amount in [Some(default), max].into_iter().flatten() {
-        let is_on_step = amount.nanos().saturating_sub(min.nanos()) % step.nanos() == 0;
-        ensure(
-            "step",
-            amount,
-            is_on_step,
-            format!("value is not a multiple of a given step ({step}) from ({min})"),
-        );
+    let first_step = min + step;
+    if first_step > total {
+        let detail = format!("one step {first_step} is larger than capacity value: {total}");
+        reject(errors, step_path, step, &detail);
     }
+    validate_on_step(errors, step_path, default, min, step);
+    if let Some(max) = max {
+        validate_on_step(errors, step_path, max, min, step);
+    }
+}
+
+/// Validates that `amount` is a whole number of steps away from `min`. `step` must be positive.
+fn validate_on_step(
+    errors: &mut ErrorList,
+    path: &FieldPath<'_>,
+    amount: Quantity,
+    min: Quantity,
+    step: Quantity,
+) {
+    if amount.nanos().saturating_sub(min.nanos()) % step.nanos() != 0 {
+        let detail = format!("value is not a multiple of a given step ({step}) from ({min})");
+        reject(errors, path, amount, &detail);
+    }
+}
+
+fn reject(errors: &mut ErrorList, path: &FieldPath<'_>, amount: Quantity, detail: &str) {
+    errors.invalid(path, amount.to_string(), detail);
 }

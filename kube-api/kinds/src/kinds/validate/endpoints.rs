@@ -75,22 +75,25 @@ fn validate_subset_has_addresses(errors: &mut ErrorList, subset: &Value, path: &
 }
 
 fn validate_endpoint_ip(errors: &mut ErrorList, address: &Value, path: &FieldPath<'_>) {
-    match address.as_str().filter(|address| formats::parse_ip(address).is_some()) {
-        Some(address) => validate_non_special_ip(errors, address, path),
-        None => errors.ensure(path, address, false, "must be a valid IP address"),
+    match address.as_str() {
+        Some(text) if formats::parse_ip(text).is_some() => validate_non_special_ip(errors, text, path),
+        _ => errors.invalid(path, address, "must be a valid IP address"),
     }
 }
 
+/// Validates an address of an EndpointSlice whose `addressType` has the IP version `VERSION`, 4 or 6.
 fn validate_ip_family<const VERSION: u8>(errors: &mut ErrorList, address: &Value, path: &FieldPath<'_>) {
     let address = address.as_str().unwrap_or_default();
-    if formats::parse_ip(address).is_some_and(|found| found.to_canonical().is_ipv4() != (VERSION == 4)) {
-        return errors.add(FieldError::invalid(
-            path.without_subscript(),
-            address,
-            format!("must be an IPv{VERSION} address"),
-        ));
+    if formats::parse_ip(address).is_some_and(|parsed| ip_version(parsed) != VERSION) {
+        errors.invalid(&path.without_subscript(), address, &format!("must be an IPv{VERSION} address"));
+    } else {
+        validate_non_special_ip(errors, address, path);
     }
-    validate_non_special_ip(errors, address, path);
+}
+
+/// Returns 4 or 6. An IPv4-mapped IPv6 address counts as IPv4.
+fn ip_version(address: IpAddr) -> u8 {
+    if address.to_canonical().is_ipv4() { 4 } else { 6 }
 }
 
 fn fqdn_errors(name: &str) -> Vec<String> {
@@ -108,25 +111,35 @@ fn fqdn_errors(name: &str) -> Vec<String> {
 /// Validates that an endpoint IP is not unspecified, loopback, link-local or link-local multicast.
 pub(super) fn validate_non_special_ip(errors: &mut ErrorList, text: &str, path: &FieldPath<'_>) {
     let Some(address) = formats::parse_ip(text).map(|address| address.to_canonical()) else {
-        return errors.add_invalid(path, text, formats::ip(text));
+        errors.add_invalid(path, text, formats::ip(text));
+        return;
     };
-    let link_local = match address {
+
+    if address.is_unspecified() {
+        errors.invalid(path, text, &format!("may not be unspecified ({text})"));
+    }
+    if address.is_loopback() {
+        errors.invalid(path, text, "may not be in the loopback range (127.0.0.0/8, ::1/128)");
+    }
+    if is_link_local_unicast(address) {
+        errors.invalid(path, text, "may not be in the link-local range (169.254.0.0/16, fe80::/10)");
+    }
+    if is_link_local_multicast(address) {
+        errors.invalid(path, text, "may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)");
+    }
+}
+
+fn is_link_local_unicast(address: IpAddr) -> bool {
+    match address {
         IpAddr::V4(v4) => v4.is_link_local(),
         IpAddr::V6(v6) => v6.is_unicast_link_local(),
-    };
-    let link_multicast = match address {
-        IpAddr::V4(v4) => matches!(v4.octets(), [224, 0, 0, _]),
-        IpAddr::V6(v6) => v6.segments().first().is_some_and(|s| s & 0xff0f == 0xff02),
-    };
-    if address.is_unspecified() {
-        errors.add(FieldError::invalid(path, text, format!("may not be unspecified ({text})")));
     }
-    let details = [
-        (address.is_loopback(), "may not be in the loopback range (127.0.0.0/8, ::1/128)"),
-        (link_local, "may not be in the link-local range (169.254.0.0/16, fe80::/10)"),
-        (link_multicast, "may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)"),
-    ];
-    for (_, detail) in details.into_iter().filter(|(wrong, _)| *wrong) {
-        errors.add(FieldError::invalid(path, text, detail));
+}
+
+fn is_link_local_multicast(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(v4) => matches!(v4.octets(), [224, 0, 0, _]),
+        // The multicast prefix `ff`, any flags, and scope 2 (RFC 4291, section 2.7).
+        IpAddr::V6(v6) => v6.segments()[0] & 0xff0f == 0xff02,
     }
 }

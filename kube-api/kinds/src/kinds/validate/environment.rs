@@ -3,16 +3,13 @@
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::downward::{ENV_FIELDS, validate_field_ref, validate_resource_field_ref};
-use super::formats::{self, FormatValidator};
-use super::{ErrorList, FieldPath, JsonLookupExt, container, each, has, names, text};
+use super::downward::{DownwardTarget, validate_field_ref, validate_resource_field_ref};
+use super::{ErrorList, FieldPath, JsonLookupExt, container, each, formats, has, names, text};
 
 /// Validates a container's `env` and `envFrom`.
 pub(super) fn validate_env(errors: &mut ErrorList, container: &Value, path: &FieldPath<'_>) {
     for (path, variable) in each(container, path, "env") {
-        if errors.required(variable, &path, "name") {
-            errors.check_format(&path, "name", text(variable, "name"), names::env_name);
-        }
+        errors.required_format(variable, &path, "name", names::env_name);
         if let Some(source) = variable.field("valueFrom") {
             validate_value_from(errors, variable, source, &path.child("valueFrom"));
         }
@@ -25,12 +22,12 @@ pub(super) fn validate_env(errors: &mut ErrorList, container: &Value, path: &Fie
 fn validate_value_from(errors: &mut ErrorList, variable: &Value, source: &Value, path: &FieldPath<'_>) {
     const SOURCES: [&str; 5] =
         ["fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef", "fileKeyRef"];
-    let source_count = SOURCES.iter().filter(|key| source.get(**key).is_some()).count();
+
     if let Some(reference) = source.field("fieldRef") {
-        validate_field_ref(errors, reference, &path.child("fieldRef"), ENV_FIELDS);
+        validate_field_ref(errors, reference, &path.child("fieldRef"), DownwardTarget::Env);
     }
     if let Some(reference) = source.field("resourceFieldRef") {
-        validate_resource_field_ref(errors, reference, &path.child("resourceFieldRef"), false);
+        validate_resource_field_ref(errors, reference, &path.child("resourceFieldRef"), DownwardTarget::Env);
     }
     for key in ["configMapKeyRef", "secretKeyRef"] {
         if let Some(reference) = source.field(key) {
@@ -40,32 +37,27 @@ fn validate_value_from(errors: &mut ErrorList, variable: &Value, source: &Value,
     if let Some(reference) = source.field("fileKeyRef") {
         validate_file_key_ref(errors, reference, &path.child("fileKeyRef"));
     }
-    let detail = match source_count {
-        0 => {
-            "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef`, `secretKeyRef` or `fileKeyRef`"
-        }
-        _ if !text(variable, "value").is_empty() => "may not be specified when `value` is not empty",
-        1 => return,
-        _ => "may not have more than one field specified at a time",
-    };
-    errors.add(FieldError::invalid(path, "", detail));
+
+    let source_count = SOURCES.iter().filter(|key| source.get(**key).is_some()).count();
+    if source_count == 0 {
+        let detail = "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef`, `secretKeyRef` or `fileKeyRef`";
+        errors.invalid(path, "", detail);
+    } else if !text(variable, "value").is_empty() {
+        errors.invalid(path, "", "may not be specified when `value` is not empty");
+    } else if source_count > 1 {
+        errors.invalid(path, "", "may not have more than one field specified at a time");
+    }
 }
 
 fn validate_key_ref(errors: &mut ErrorList, reference: &Value, path: &FieldPath<'_>) {
     errors.check_format(path, "name", text(reference, "name"), names::dns1123_subdomain);
-    if errors.required(reference, path, "key") {
-        errors.check_format(path, "key", text(reference, "key"), names::config_key);
-    }
+    errors.required_format(reference, path, "key", names::config_key);
 }
 
 fn validate_file_key_ref(errors: &mut ErrorList, reference: &Value, path: &FieldPath<'_>) {
-    let checks: [(&str, FormatValidator); 3] =
-        [("key", names::env_name), ("volumeName", names::dns1123_label), ("path", formats::no_backsteps)];
-    for (key, format) in checks {
-        if errors.required(reference, path, key) {
-            errors.check_format(path, key, text(reference, key), format);
-        }
-    }
+    errors.required_format(reference, path, "key", names::env_name);
+    errors.required_format(reference, path, "volumeName", names::dns1123_label);
+    errors.required_format(reference, path, "path", formats::no_backsteps);
 }
 
 fn validate_env_from(errors: &mut ErrorList, source: &Value, path: &FieldPath<'_>) {
@@ -73,15 +65,15 @@ fn validate_env_from(errors: &mut ErrorList, source: &Value, path: &FieldPath<'_
     if !prefix.is_empty() {
         errors.check_format(path, "prefix", prefix, names::env_name);
     }
+
     let mut source_count = 0;
     for key in ["configMapRef", "secretRef"] {
-        let Some(reference) = source.field(key) else { continue };
-        source_count += 1;
-        let path = path.child(key);
-        if errors.required(reference, &path, "name") {
-            errors.check_format(&path, "name", text(reference, "name"), name_prefix_errors);
+        if let Some(reference) = source.field(key) {
+            source_count += 1;
+            errors.required_format(reference, &path.child(key), "name", name_prefix_errors);
         }
     }
+
     // Upstream reports this environment variable error on the list's field path, without the item's index.
     let list = path.without_subscript();
     match source_count {

@@ -5,22 +5,33 @@ use kube_api_schema::field::FieldError;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{FieldPath, formats, names, number, text};
+use super::{FieldPath, formats, has_items, items, names, number, text};
 
 /// A list of field errors, like upstream's `field.ErrorList`.
 #[derive(Default)]
 pub(super) struct ErrorList(pub(super) Vec<FieldError>);
 
 impl ErrorList {
+    /// Adds an error, unless the memory budget for validation errors is exhausted.
     pub(super) fn add(&mut self, error: FieldError) {
         if !is_exhausted() {
             self.0.push(error);
         }
     }
 
+    /// Adds an `Invalid` error. The value is copied only if the error budget is not exhausted.
+    pub(super) fn invalid(&mut self, path: &FieldPath<'_>, value: impl Serialize, detail: &str) {
+        if !is_exhausted() {
+            self.add(FieldError::invalid(path, json!(value), detail));
+        }
+    }
+
     /// Adds an `Invalid` error for each message about a value.
     pub(super) fn add_invalid(&mut self, path: &FieldPath<'_>, value: impl Serialize, messages: Vec<String>) {
-        for message in messages.into_iter().take_while(|_| !is_exhausted()) {
+        for message in messages {
+            if is_exhausted() {
+                return;
+            }
             self.add(FieldError::invalid(path, json!(value), message));
         }
     }
@@ -48,6 +59,20 @@ impl ErrorList {
             self.add(FieldError::required(path.child(key), ""));
         }
         given
+    }
+
+    /// Requires the string field `key` to be non-empty and to match a format.
+    pub(super) fn required_format(
+        &mut self,
+        object: &Value,
+        path: &FieldPath<'_>,
+        key: &str,
+        validate: formats::FormatValidator,
+    ) {
+        match text(object, key) {
+            "" => self.add(FieldError::required(path.child(key), "")),
+            value => self.check_format(path, key, value, validate),
+        }
     }
 
     /// Requires the string field `key` to be one of `allowed`.
@@ -97,8 +122,25 @@ impl ErrorList {
         is_valid: bool,
         detail: &str,
     ) {
-        if !is_valid && !is_exhausted() {
-            self.add(FieldError::invalid(path, json!(value), detail));
+        if !is_valid {
+            self.invalid(path, value, detail);
+        }
+    }
+
+    /// Requires the list field `key` to have at least one item.
+    pub(super) fn require_items(&mut self, object: &Value, path: &FieldPath<'_>, key: &str, detail: &str) {
+        if !has_items(object, key) {
+            self.add(FieldError::required(path.child(key), detail));
+        }
+    }
+
+    /// Validates that the list field `key` contains nothing else if it contains `*`. `noun` names its items in the
+    /// error message.
+    pub(super) fn wildcard_alone(&mut self, object: &Value, path: &FieldPath<'_>, key: &str, noun: &str) {
+        let list = items(object, key);
+        if list.len() > 1 && list.iter().any(|item| item == "*") {
+            let detail = format!("if '*' is present, must not specify other {noun}");
+            self.add(FieldError::invalid(path.child(key), list.to_vec(), detail));
         }
     }
 

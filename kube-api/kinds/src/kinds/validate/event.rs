@@ -59,23 +59,29 @@ fn has_event_time(event: &Value) -> bool {
 }
 
 fn validate_namespace(errors: &mut ErrorList, event: &Value, path: &FieldPath<'_>) {
-    let object_namespace = text(event.get("regarding").unwrap_or(&event["involvedObject"]), "namespace");
-    let is_valid = match (object_namespace, text(&event["metadata"], "namespace")) {
-        (_, "") | ("", "default") => true,
-        ("", event_namespace) => event_namespace == "kube-system" && has_event_time(event),
-        (object_namespace, event_namespace) => object_namespace == event_namespace || has_event_time(event),
+    // `regarding` is the `events.k8s.io/v1` name of `involvedObject`.
+    let object = event.get("regarding").unwrap_or(&event["involvedObject"]);
+    let object_namespace = text(object, "namespace");
+    let event_namespace = text(&event["metadata"], "namespace");
+    if event_namespace.is_empty() {
+        return;
+    }
+
+    let is_cluster_scoped = object_namespace.is_empty();
+    let is_valid = if is_cluster_scoped {
+        event_namespace == "default" || (event_namespace == "kube-system" && has_event_time(event))
+    } else {
+        object_namespace == event_namespace || has_event_time(event)
     };
-    errors.ensure(
-        &path.child("involvedObject.namespace"),
-        object_namespace,
-        is_valid,
-        "does not match event.namespace",
-    );
+    if !is_valid {
+        let path = path.child("involvedObject.namespace");
+        errors.invalid(&path, object_namespace, "does not match event.namespace");
+    }
 }
 
-fn validate_max_len<const MOST: usize>(errors: &mut ErrorList, value: &Value, path: &FieldPath<'_>) {
-    if value.as_str().is_some_and(|value| value.len() > MOST) {
-        errors.add(FieldError::invalid(path, "", format!("can have at most {MOST} characters")));
+fn validate_max_len<const MAX: usize>(errors: &mut ErrorList, value: &Value, path: &FieldPath<'_>) {
+    if value.as_str().is_some_and(|value| value.len() > MAX) {
+        errors.add(FieldError::invalid(path, "", format!("can have at most {MAX} characters")));
     }
 }
 

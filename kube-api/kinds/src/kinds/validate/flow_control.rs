@@ -4,9 +4,7 @@ use kube_api_schema::field::{FieldError, not_supported_struct};
 use serde_json::Value;
 
 use super::check::FieldConstraint::{Format, Required, With};
-use super::{
-    ErrorList, FieldPath, FieldRule, JsonLookupExt, SPEC, each, is_true, items, names, number, text,
-};
+use super::{ErrorList, FieldPath, FieldRule, SPEC, each, has_items, is_true, items, names, number, text};
 
 const VERBS: &[&str] =
     &["create", "delete", "deletecollection", "get", "list", "patch", "proxy", "update", "watch"];
@@ -26,20 +24,14 @@ pub(super) const FLOW_SCHEMA: &[FieldRule] = &[
 pub(super) const PRIORITY_LEVEL: &[FieldRule] = &[("", With(validate_priority_level))];
 
 fn validate_matching_precedence(errors: &mut ErrorList, schema: &Value, _: &FieldPath<'_>) {
-    let spec = schema.get("spec").unwrap_or(&Value::Null);
-    let precedence = number(spec, "matchingPrecedence").unwrap_or_default();
-    let name = schema.at("/metadata/name").and_then(Value::as_str).unwrap_or_default();
-    for (wrong, detail) in [
-        (precedence <= 0, "must be a positive value".to_owned()),
-        (precedence > MAX_PRECEDENCE, format!("must not be greater than {MAX_PRECEDENCE}")),
-        (
-            precedence == 1 && name != "exempt",
-            "only the schema named 'exempt' may have matchingPrecedence 1".to_owned(),
-        ),
-    ] {
-        if wrong {
-            errors.add(FieldError::invalid("spec.matchingPrecedence", precedence, detail));
-        }
+    let path = &SPEC.child("matchingPrecedence");
+    let precedence = number(&schema["spec"], "matchingPrecedence").unwrap_or_default();
+    if precedence <= 0 {
+        errors.invalid(path, precedence, "must be a positive value");
+    } else if precedence > MAX_PRECEDENCE {
+        errors.invalid(path, precedence, &format!("must not be greater than {MAX_PRECEDENCE}"));
+    } else if precedence == 1 && text(&schema["metadata"], "name") != "exempt" {
+        errors.invalid(path, precedence, "only the schema named 'exempt' may have matchingPrecedence 1");
     }
 }
 
@@ -51,58 +43,65 @@ fn validate_distinguisher_method(errors: &mut ErrorList, method: &Value, path: &
 }
 
 fn validate_rule(errors: &mut ErrorList, rule: &Value, path: &FieldPath<'_>) {
-    if items(rule, "subjects").is_empty() {
-        let detail = "subjects must contain at least one value";
-        errors.add(FieldError::required(path.child("subjects"), detail));
+    errors.require_items(rule, path, "subjects", "subjects must contain at least one value");
+    for (path, subject) in each(rule, path, "subjects") {
+        validate_subject(errors, subject, &path);
     }
-    each(rule, path, "subjects").for_each(|(path, of)| validate_subject(errors, of, &path));
-    if items(rule, "resourceRules").is_empty() && items(rule, "nonResourceRules").is_empty() {
+
+    if !has_items(rule, "resourceRules") && !has_items(rule, "nonResourceRules") {
         let detail = "at least one of resourceRules and nonResourceRules has to be non-empty";
         errors.add(FieldError::required(path, detail));
     }
-    each(rule, path, "resourceRules").for_each(|(path, rule)| validate_resource_rule(errors, rule, &path));
-    each(rule, path, "nonResourceRules")
-        .for_each(|(path, rule)| validate_non_resource_rule(errors, rule, &path));
+    for (path, resource_rule) in each(rule, path, "resourceRules") {
+        validate_resource_rule(errors, resource_rule, &path);
+    }
+    for (path, non_resource_rule) in each(rule, path, "nonResourceRules") {
+        validate_non_resource_rule(errors, non_resource_rule, &path);
+    }
 }
 
 /// Each FlowSchema subject kind, with the field that describes the subject.
 const SUBJECT_FIELDS: [(&str, &str); 3] =
     [("Group", "group"), ("ServiceAccount", "serviceAccount"), ("User", "user")];
 
+/// Validates that a subject sets the field for its `kind`, and no other.
 fn validate_subject(errors: &mut ErrorList, subject: &Value, path: &FieldPath<'_>) {
-    let kind = text(subject, "kind");
-    if !SUBJECT_FIELDS.iter().any(|(known, _)| *known == kind) {
-        let known = SUBJECT_FIELDS.map(|(known, _)| known);
-        return errors.add(FieldError::not_supported(path.child("kind"), kind, &known));
+    let selected_kind = text(subject, "kind");
+    let kinds = SUBJECT_FIELDS.map(|(kind, _)| kind);
+    if !kinds.contains(&selected_kind) {
+        errors.add(FieldError::not_supported(path.child("kind"), selected_kind, &kinds));
+        return;
     }
-    for (of, field) in SUBJECT_FIELDS {
-        let at = path.child(field);
+
+    for (kind, field) in SUBJECT_FIELDS {
+        let path = path.child(field);
         match subject.get(field) {
-            Some(named) if of == kind => {
-                let given = errors.required(named, &at, "name");
-                if of == "ServiceAccount" {
-                    validate_service_account(errors, named, &at, given);
+            Some(details) if kind == selected_kind => {
+                errors.required(details, &path, "name");
+                if kind == "ServiceAccount" {
+                    validate_service_account(errors, details, &path);
                 }
             }
-            None if of == kind => {
-                let detail = format!("{field} is required when subject kind is '{of}'");
-                errors.add(FieldError::required(at, detail));
+            None if kind == selected_kind => {
+                let detail = format!("{field} is required when subject kind is '{kind}'");
+                errors.add(FieldError::required(path, detail));
             }
             Some(_) => {
-                let detail = format!("{field} is forbidden when subject kind is not '{of}'");
-                errors.add(FieldError::forbidden(at, detail));
+                let detail = format!("{field} is forbidden when subject kind is not '{kind}'");
+                errors.add(FieldError::forbidden(path, detail));
             }
             None => {}
         }
     }
 }
 
-fn validate_service_account(errors: &mut ErrorList, account: &Value, path: &FieldPath<'_>, has_name: bool) {
+fn validate_service_account(errors: &mut ErrorList, account: &Value, path: &FieldPath<'_>) {
     let name = text(account, "name");
-    let namespace = text(account, "namespace");
-    if has_name && name != "*" {
+    if !name.is_empty() && name != "*" {
         errors.check_format(path, "name", name, names::dns1123_subdomain);
     }
+
+    let namespace = text(account, "namespace");
     if namespace.is_empty() {
         let detail = "must specify namespace for service account";
         errors.add(FieldError::required(path.child("namespace"), detail));
@@ -111,184 +110,192 @@ fn validate_service_account(errors: &mut ErrorList, account: &Value, path: &Fiel
     }
 }
 
-/// Returns whether a list contains the wildcard `*`, and reports an error if it has other items too.
-fn check_wildcard(
-    errors: &mut ErrorList,
-    rule: &Value,
-    path: &FieldPath<'_>,
-    key: &str,
-    label: &str,
-) -> bool {
-    let list = items(rule, key);
-    let all = list.iter().any(|item| item == "*");
-    if all && list.len() > 1 {
-        let detail = format!("if '*' is present, must not specify other {label}");
-        errors.add(FieldError::invalid(path.child(key), list.to_vec(), detail));
-    }
-    all
-}
-
-fn require_non_empty(errors: &mut ErrorList, rule: &Value, path: &FieldPath<'_>, key: &str, detail: &str) {
-    if items(rule, key).is_empty() {
-        errors.add(FieldError::required(path.child(key), detail));
-    }
+fn has_wildcard(rule: &Value, key: &str) -> bool {
+    items(rule, key).iter().any(|item| item == "*")
 }
 
 fn validate_verbs(errors: &mut ErrorList, rule: &Value, path: &FieldPath<'_>) {
-    require_non_empty(errors, rule, path, "verbs", "verbs must contain at least one value");
-    let list = items(rule, "verbs");
-    let known = |verb: &Value| verb.as_str().is_some_and(|verb| VERBS.contains(&verb));
-    if !check_wildcard(errors, rule, path, "verbs", "verbs") && !list.iter().all(known) {
-        errors.add(FieldError::not_supported(path.child("verbs"), list.to_vec(), VERBS));
+    errors.require_items(rule, path, "verbs", "verbs must contain at least one value");
+
+    let verbs = items(rule, "verbs");
+    if has_wildcard(rule, "verbs") {
+        errors.wildcard_alone(rule, path, "verbs", "verbs");
+    } else if !verbs.iter().all(|verb| VERBS.contains(&verb.as_str().unwrap_or_default())) {
+        errors.add(FieldError::not_supported(path.child("verbs"), verbs.to_vec(), VERBS));
     }
 }
 
 fn validate_resource_rule(errors: &mut ErrorList, rule: &Value, path: &FieldPath<'_>) {
     validate_verbs(errors, rule, path);
-    for (key, one, many) in [("apiGroups", "api group", "api groups"), ("resources", "resource", "resources")]
-    {
-        require_non_empty(errors, rule, path, key, &format!("resource rules must supply at least one {one}"));
-        check_wildcard(errors, rule, path, key, many);
-    }
-    if items(rule, "namespaces").is_empty() && !is_true(rule, "clusterScope") {
+
+    errors.require_items(rule, path, "apiGroups", "resource rules must supply at least one api group");
+    errors.wildcard_alone(rule, path, "apiGroups", "api groups");
+
+    errors.require_items(rule, path, "resources", "resource rules must supply at least one resource");
+    errors.wildcard_alone(rule, path, "resources", "resources");
+
+    if !is_true(rule, "clusterScope") {
         let detail = "resource rules that are not cluster scoped must supply at least one namespace";
-        errors.add(FieldError::required(path.child("namespaces"), detail));
-    } else if !check_wildcard(errors, rule, path, "namespaces", "namespaces") {
-        for (path, namespace) in each(rule, path, "namespaces") {
-            let messages = names::dns1123_label(namespace.as_str().unwrap_or_default()).into_iter();
-            let whole =
-                messages.map(|c| format!("each member of this list must be '*' or a DNS-1123 label; {c}"));
-            errors.add_invalid(&path, namespace, whole.collect());
+        errors.require_items(rule, path, "namespaces", detail);
+    }
+    if has_wildcard(rule, "namespaces") {
+        errors.wildcard_alone(rule, path, "namespaces", "namespaces");
+        return;
+    }
+    for (path, namespace) in each(rule, path, "namespaces") {
+        for message in names::dns1123_label(namespace.as_str().unwrap_or_default()) {
+            let detail = format!("each member of this list must be '*' or a DNS-1123 label; {message}");
+            errors.invalid(&path, namespace, &detail);
         }
     }
 }
 
 fn validate_non_resource_rule(errors: &mut ErrorList, rule: &Value, path: &FieldPath<'_>) {
     validate_verbs(errors, rule, path);
-    require_non_empty(
-        errors,
-        rule,
-        path,
-        "nonResourceURLs",
-        "nonResourceURLs must contain at least one value",
-    );
-    if check_wildcard(errors, rule, path, "nonResourceURLs", "non-resource URLs") {
+
+    errors.require_items(rule, path, "nonResourceURLs", "nonResourceURLs must contain at least one value");
+    if has_wildcard(rule, "nonResourceURLs") {
+        errors.wildcard_alone(rule, path, "nonResourceURLs", "non-resource URLs");
         return;
     }
-    for (path, address) in each(rule, path, "nonResourceURLs") {
-        let text = address.as_str().unwrap_or_default();
-        let detail = match text {
-            "/" => continue,
-            "" => "must not be empty",
-            _ if !text.starts_with('/') => "must start with slash",
-            _ if text.contains(' ') => "must not contain white-space",
-            _ if text.contains("//") => "must not contain double slash",
-            _ if text.matches('*').count() > 1 || (text.contains('*') && !text.ends_with("/*")) => {
-                "wildcard can only do suffix matching"
-            }
-            _ => continue,
-        };
-        errors.add(FieldError::invalid(path, text, detail));
+    for (path, url) in each(rule, path, "nonResourceURLs") {
+        let url = url.as_str().unwrap_or_default();
+        if let Some(detail) = non_resource_url_error(url) {
+            errors.invalid(&path, url, detail);
+        }
+    }
+}
+
+/// Returns the error message if `url` is not a path with an optional trailing `/*`.
+fn non_resource_url_error(url: &str) -> Option<&'static str> {
+    if url.is_empty() {
+        Some("must not be empty")
+    } else if !url.starts_with('/') {
+        Some("must start with slash")
+    } else if url.contains(' ') {
+        Some("must not contain white-space")
+    } else if url.contains("//") {
+        Some("must not contain double slash")
+    } else if url.trim_suffix("/*").contains('*') {
+        Some("wildcard can only do suffix matching")
+    } else {
+        None
     }
 }
 
 fn validate_priority_level(errors: &mut ErrorList, level: &Value, _: &FieldPath<'_>) {
-    let name = level.at("/metadata/name").and_then(Value::as_str).unwrap_or_default();
-    let spec = level.get("spec").unwrap_or(&Value::Null);
+    let spec = &level["spec"];
     let ty = text(spec, "type");
-    let limited = spec.get("limited");
-    let exempt = spec.get("exempt");
-    if (name == "exempt") != (ty == "Exempt") {
+    if (text(&level["metadata"], "name") == "exempt") != (ty == "Exempt") {
         let detail = "must be 'Exempt' if and only if `name` is 'exempt'";
         errors.add(FieldError::invalid("spec.type", ty, detail));
     }
-    match (ty, limited, exempt) {
-        ("Exempt", Some(_), _) => {
-            errors.add(FieldError::forbidden("spec.limited", "must be nil if the type is not Limited"));
-        }
-        ("Limited", _, Some(_)) => {
-            errors.add(FieldError::forbidden("spec.exempt", "must be nil if the type is Limited"));
-        }
-        ("Limited", None, _) => {
-            errors.add(FieldError::required("spec.limited", "must not be empty when type is Limited"));
-        }
-        ("Exempt" | "Limited", ..) => {}
+
+    match ty {
+        "Exempt" => validate_exempt_level(errors, spec),
+        "Limited" => validate_limited_level(errors, spec),
         _ => errors.add(FieldError::not_supported("spec.type", ty, &["Exempt", "Limited"])),
     }
-    if let ("Exempt", Some(exempt)) = (ty, exempt) {
-        validate_shares(errors, exempt, &FieldPath::new("spec.exempt"));
+}
+
+fn validate_exempt_level(errors: &mut ErrorList, spec: &Value) {
+    if spec.get("limited").is_some() {
+        errors.add(FieldError::forbidden("spec.limited", "must be nil if the type is not Limited"));
     }
-    if let ("Limited", Some(limited)) = (ty, limited) {
-        validate_shares(errors, limited, &FieldPath::new("spec.limited"));
-        validate_limit_response(errors, limited.get("limitResponse").unwrap_or(&Value::Null));
-        if let Some(n) = number(limited, "borrowingLimitPercent").filter(|n| *n < 0) {
-            let detail = "if specified, must be a non-negative integer";
-            errors.add(FieldError::invalid("spec.limited.borrowingLimitPercent", n, detail));
-        }
+    if let Some(exempt) = spec.get("exempt") {
+        validate_shares(errors, exempt, &SPEC.child("exempt"));
     }
 }
 
-fn validate_shares(errors: &mut ErrorList, of: &Value, path: &FieldPath<'_>) {
-    if let Some(shares) = number(of, "nominalConcurrencyShares").filter(|n| *n < 0) {
-        let path = path.child("nominalConcurrencyShares");
-        errors.add(FieldError::invalid(path, shares, "must be a non-negative integer"));
+fn validate_limited_level(errors: &mut ErrorList, spec: &Value) {
+    if spec.get("exempt").is_some() {
+        errors.add(FieldError::forbidden("spec.exempt", "must be nil if the type is Limited"));
+    } else if spec.get("limited").is_none() {
+        errors.add(FieldError::required("spec.limited", "must not be empty when type is Limited"));
     }
-    if let Some(percent) = number(of, "lendablePercent").filter(|n| !(0..=100).contains(n)) {
-        let path = path.child("lendablePercent");
-        errors.add(FieldError::invalid(path, percent, "must be between 0 and 100, inclusive"));
+
+    let Some(limited) = spec.get("limited") else { return };
+    let path = &SPEC.child("limited");
+    validate_shares(errors, limited, path);
+    validate_limit_response(errors, &limited["limitResponse"], &path.child("limitResponse"));
+    if let Some(percent) = number(limited, "borrowingLimitPercent")
+        && percent < 0
+    {
+        let detail = "if specified, must be a non-negative integer";
+        errors.invalid(&path.child("borrowingLimitPercent"), percent, detail);
     }
 }
 
-fn validate_limit_response(errors: &mut ErrorList, response: &Value) {
-    let path = SPEC.child("limited.limitResponse");
-    let at = |key: &'static str| path.child(key);
+/// Validates the fields that exempt and limited priority levels have in common.
+fn validate_shares(errors: &mut ErrorList, config: &Value, path: &FieldPath<'_>) {
+    if let Some(shares) = number(config, "nominalConcurrencyShares")
+        && shares < 0
+    {
+        errors.invalid(&path.child("nominalConcurrencyShares"), shares, "must be a non-negative integer");
+    }
+    if let Some(percent) = number(config, "lendablePercent")
+        && !(0..=100).contains(&percent)
+    {
+        errors.invalid(&path.child("lendablePercent"), percent, "must be between 0 and 100, inclusive");
+    }
+}
+
+fn validate_limit_response(errors: &mut ErrorList, response: &Value, path: &FieldPath<'_>) {
+    let queuing_path = &path.child("queuing");
     match (text(response, "type"), response.get("queuing")) {
+        ("Reject", None) => {}
         ("Reject", Some(_)) => {
             let detail = "must be nil if limited.limitResponse.type is not Limited";
-            errors.add(FieldError::forbidden(at("queuing"), detail));
+            errors.add(FieldError::forbidden(queuing_path, detail));
         }
         ("Queue", None) => {
             let detail = "must not be empty if limited.limitResponse.type is Limited";
-            errors.add(FieldError::required(at("queuing"), detail));
+            errors.add(FieldError::required(queuing_path, detail));
         }
-        ("Queue", Some(queuing)) => validate_queuing(errors, queuing, &at("queuing")),
-        ("Reject", None) => {}
-        (other, _) => errors.add(FieldError::not_supported(at("type"), other, &["Queue", "Reject"])),
+        ("Queue", Some(queuing)) => validate_queuing(errors, queuing, queuing_path),
+        (other, _) => errors.add(FieldError::not_supported(path.child("type"), other, &["Queue", "Reject"])),
     }
 }
 
 fn validate_queuing(errors: &mut ErrorList, queuing: &Value, path: &FieldPath<'_>) {
-    let of = |key: &str| number(queuing, key).unwrap_or_default();
-    let queues = of("queues");
-    let hand_size = of("handSize");
-    let mut reject = |key: &str, detail: String| {
-        errors.add(FieldError::invalid(path.child(key), of(key), detail));
-    };
     for key in ["queueLengthLimit", "queues", "handSize"] {
-        if of(key) <= 0 {
-            reject(key, "must be positive".to_owned());
+        let value = number(queuing, key).unwrap_or_default();
+        if value <= 0 {
+            errors.invalid(&path.child(key), value, "must be positive");
         }
     }
+
+    let queues = number(queuing, "queues").unwrap_or_default();
     if queues > MAX_QUEUES {
-        reject("queues", format!("must not be greater than {MAX_QUEUES}"));
+        errors.invalid(&path.child("queues"), queues, &format!("must not be greater than {MAX_QUEUES}"));
     }
-    if hand_size > queues && hand_size > 0 {
-        reject("handSize", format!("should not be greater than queues ({queues})"));
-    } else if hand_size > 0 && required_entropy_bits(queues, hand_size) > HASH_BITS {
-        reject(
-            "handSize",
-            format!(
-                "required entropy bits of deckSize {queues} and handSize {hand_size} should not be greater than {HASH_BITS}"
-            ),
+
+    let hand_size = number(queuing, "handSize").unwrap_or_default();
+    if hand_size <= 0 {
+        return;
+    }
+    if hand_size > queues {
+        let detail = format!("should not be greater than queues ({queues})");
+        errors.invalid(&path.child("handSize"), hand_size, &detail);
+    } else if required_entropy_bits(queues, hand_size) > HASH_BITS {
+        let detail = format!(
+            "required entropy bits of deckSize {queues} and handSize {hand_size} should not be greater than {HASH_BITS}"
         );
+        errors.invalid(&path.child("handSize"), hand_size, &detail);
     }
 }
 
 /// Returns the entropy bits that shuffle sharding needs to deal a hand of `hand_size` out of
 /// `queues` queues.
+#[expect(clippy::cast_precision_loss, reason = "there are no more than ten million queues")]
 fn required_entropy_bits(queues: i64, hand_size: i64) -> f64 {
-    #[expect(clippy::cast_precision_loss, reason = "there are no more than ten million queues")]
-    let bits = |left: i64| (left as f64).log2();
-    // A shuffle sharding hand of more than 64 queues exceeds the entropy limit anyway, so stop counting at 64.
-    (0..hand_size.min(64)).map(|dealt| bits((queues - dealt).max(1))).sum::<f64>().ceil()
+    // A larger hand exceeds the entropy limit anyway.
+    const MAX_COUNTED: i64 = 64;
+
+    let mut bits = 0.0_f64;
+    for dealt in 0..hand_size.min(MAX_COUNTED) {
+        let remaining = (queues - dealt).max(1);
+        bits += (remaining as f64).log2();
+    }
+    bits.ceil()
 }

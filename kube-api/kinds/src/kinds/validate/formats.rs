@@ -18,12 +18,32 @@ const UNDERSCORE_LABEL_REGEX: &str = "_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?";
 /// Parses an IP address. Leading zeros are discouraged, but are accepted and read as decimal for backward
 /// compatibility.
 pub(in crate::kinds) fn parse_ip(text: &str) -> Option<IpAddr> {
-    text.parse().ok().or_else(|| {
-        let mut parts = text.split('.');
-        let mut part = || parts.next().filter(|part| part.len() <= 3)?.parse::<u8>().ok();
-        let address = Ipv4Addr::new(part()?, part()?, part()?, part()?);
-        parts.next().is_none().then_some(address.into())
-    })
+    match text.parse() {
+        Ok(address) => Some(address),
+        Err(_) => parse_ipv4_with_leading_zeros(text).map(IpAddr::V4),
+    }
+}
+
+fn parse_ipv4_with_leading_zeros(text: &str) -> Option<Ipv4Addr> {
+    let mut parts = text.split('.');
+    let mut octets = [0_u8; 4];
+    for octet in &mut octets {
+        let part = parts.next()?;
+        if part.len() > 3 {
+            return None;
+        }
+        *octet = part.parse().ok()?;
+    }
+
+    if parts.next().is_some() {
+        return None;
+    }
+    Some(Ipv4Addr::from(octets))
+}
+
+/// Whether `address` is an IPv4 address in IPv6 form, such as `::ffff:10.0.0.1`.
+pub(super) fn is_ipv4_mapped(address: IpAddr) -> bool {
+    address.to_canonical() != address
 }
 
 /// Parses a CIDR.
@@ -65,24 +85,22 @@ pub(super) fn wildcard_host(text: &str) -> Vec<String> {
 pub(super) fn search_domain(text: &str) -> Vec<String> {
     let is_root = text == ".";
     let text = text.trim_suffix('.');
-    let label = |label: &str| {
-        let label = label.trim_prefix('_');
-        let inner = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-' || b == b'_';
-        !label.is_empty()
-            && !label.starts_with(['-', '_'])
-            && !label.ends_with(['-', '_'])
-            && label.bytes().all(inner)
-    };
-    if is_root || text.split('.').all(label) {
+    if is_root || text.split('.').all(|label| is_label_with_underscores(label.trim_prefix('_'))) {
         return error_unless(text.len() <= 253, "must be no more than 253 characters");
     }
+
     let message = "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '_', '-' or '.', \
         and must start and end with an alphanumeric character";
-    vec![regex_error(
-        message,
-        &format!("{UNDERSCORE_LABEL_REGEX}(\\.{UNDERSCORE_LABEL_REGEX})*"),
-        &["example.com"],
-    )]
+    let regex = format!("{UNDERSCORE_LABEL_REGEX}(\\.{UNDERSCORE_LABEL_REGEX})*");
+    vec![regex_error(message, &regex, &["example.com"])]
+}
+
+/// Whether `label` matches `[a-z0-9]([-_a-z0-9]*[a-z0-9])?`.
+pub(super) fn is_label_with_underscores(label: &str) -> bool {
+    !label.is_empty()
+        && !label.starts_with(['-', '_'])
+        && !label.ends_with(['-', '_'])
+        && label.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_'))
 }
 
 pub(super) fn percent(text: &str) -> Vec<String> {
@@ -108,6 +126,10 @@ pub(super) fn path_segment(text: &str) -> Vec<String> {
 
 pub(super) fn case_insensitive_domain(text: &str) -> Vec<String> {
     ignoring_case(text, names::dns1123_subdomain)
+}
+
+pub(super) fn absolute_path(text: &str) -> Vec<String> {
+    error_unless(text.starts_with('/'), "must be an absolute path")
 }
 
 /// Validates a relative path without `..` components.

@@ -82,54 +82,55 @@ fn validate_class_annotation(errors: &mut ErrorList, ingress: &Value, _: &FieldP
     }
 }
 
-fn validate_http_path(errors: &mut ErrorList, rule: &Value, at: &FieldPath<'_>) {
+fn validate_http_path(errors: &mut ErrorList, rule: &Value, path: &FieldPath<'_>) {
     const PATH_TYPES: &[&str] = &["Exact", "ImplementationSpecific", "Prefix"];
-    let path = text(rule, "path");
-    let ty = rule.get("pathType").and_then(Value::as_str);
-    let strict = match ty {
-        None => {
-            let detail = "pathType must be specified";
-            return errors.add(FieldError::required(at.child("pathType"), detail));
-        }
-        Some("Exact" | "Prefix") => true,
-        Some("ImplementationSpecific") => false,
-        Some(other) => {
-            errors.add(FieldError::not_supported(at.child("pathType"), other, PATH_TYPES));
-            return validate_backend(
-                errors,
-                rule.get("backend").unwrap_or(&Value::Null),
-                &at.child("backend"),
-            );
-        }
+
+    let Some(path_type) = rule["pathType"].as_str() else {
+        errors.add(FieldError::required(path.child("pathType"), "pathType must be specified"));
+        return;
     };
-    let mut reject = |detail: String| errors.add(FieldError::invalid(at.child("path"), path, detail));
-    if !path.starts_with('/') && (strict || !path.is_empty()) {
-        reject("must be an absolute path".to_owned());
+
+    let url_path = text(rule, "path");
+    match path_type {
+        "Exact" | "Prefix" => errors.check_format(path, "path", url_path, normalized_path_errors),
+        "ImplementationSpecific" if url_path.is_empty() => {}
+        "ImplementationSpecific" => errors.check_format(path, "path", url_path, formats::absolute_path),
+        other => errors.add(FieldError::not_supported(path.child("pathType"), other, PATH_TYPES)),
     }
-    if strict {
-        let inside = ["//", "/./", "/../", "%2f", "%2F"];
-        inside.iter().filter(|s| path.contains(**s)).for_each(|s| reject(format!("must not contain '{s}'")));
-        ["/..", "/."]
-            .iter()
-            .filter(|s| path.ends_with(**s))
-            .for_each(|s| reject(format!("cannot end with '{s}'")));
+    validate_backend(errors, &rule["backend"], &path.child("backend"));
+}
+
+/// Validates an absolute URL path without empty segments, dot segments or encoded slashes.
+fn normalized_path_errors(url_path: &str) -> Vec<String> {
+    let mut messages = formats::absolute_path(url_path);
+    for sequence in ["//", "/./", "/../", "%2f", "%2F"] {
+        if url_path.contains(sequence) {
+            messages.push(format!("must not contain '{sequence}'"));
+        }
     }
-    validate_backend(errors, rule.get("backend").unwrap_or(&Value::Null), &at.child("backend"));
+    for suffix in ["/..", "/."] {
+        if url_path.ends_with(suffix) {
+            messages.push(format!("cannot end with '{suffix}'"));
+        }
+    }
+    messages
 }
 
 /// Validates an Ingress backend: a Service port, or a resource that the ingress controller understands.
 fn validate_backend(errors: &mut ErrorList, backend: &Value, path: &FieldPath<'_>) {
-    let service = backend.get("service");
-    let resource = backend.get("resource");
-    let mut reject = |detail: &str| errors.add(FieldError::invalid(path, "", detail));
-    let service = match (service, resource) {
-        (Some(_), Some(_)) => return reject("cannot set both resource and service backends"),
-        (None, None) => return reject("resource or service backend is required"),
-        (None, Some(resource)) => return validate_typed_reference(errors, resource, &path.child("resource")),
-        (Some(service), None) => service,
-    };
+    match (backend.get("service"), backend.get("resource")) {
+        (Some(service), None) => validate_service_backend(errors, service, path),
+        (None, Some(resource)) => validate_typed_reference(errors, resource, &path.child("resource")),
+        (Some(_), Some(_)) => errors.invalid(path, "", "cannot set both resource and service backends"),
+        (None, None) => errors.invalid(path, "", "resource or service backend is required"),
+    }
+}
+
+/// Validates the `service` of the backend at `path`.
+fn validate_service_backend(errors: &mut ErrorList, service: &Value, path: &FieldPath<'_>) {
     errors.required(service, &path.child("service"), "name");
-    let port = service.get("port").unwrap_or(&Value::Null);
+
+    let port = &service["port"];
     let name = text(port, "name");
     let number = number(port, "number").filter(|n| *n != 0);
     let port_path = path.child("service.port");
@@ -155,10 +156,15 @@ fn validate_typed_reference(errors: &mut ErrorList, reference: &Value, path: &Fi
 /// Validates a domain-prefixed path, such as the controller name `acme.io/foo`.
 pub(super) fn validate_domain_prefixed_path(errors: &mut ErrorList, name: &Value, path: &FieldPath<'_>) {
     let name = name.as_str().unwrap_or_default();
-    match name.split_once('/').filter(|(domain, rest)| !domain.is_empty() && !rest.is_empty()) {
-        None if name.is_empty() => errors.add(FieldError::required(path, "")),
-        None => errors.ensure(path, name, false, "must be a domain-prefixed path (such as \"acme.io/foo\")"),
-        Some((domain, _)) => errors.add_invalid(path, domain, names::dns1123_subdomain(domain)),
+    if name.is_empty() {
+        errors.add(FieldError::required(path, ""));
+    } else if let Some((domain, rest)) = name.split_once('/')
+        && !domain.is_empty()
+        && !rest.is_empty()
+    {
+        errors.add_invalid(path, domain, names::dns1123_subdomain(domain));
+    } else {
+        errors.invalid(path, name, "must be a domain-prefixed path (such as \"acme.io/foo\")");
     }
 }
 

@@ -14,8 +14,8 @@ use super::check::FieldConstraint::{
 };
 use super::ingress::validate_domain_prefixed_path;
 use super::{
-    CompiledFieldRules, ErrorList, FieldPath, FieldRule, JsonLookupExt, SPEC, has, indexed_job, is_new,
-    is_true, items, job_policies, names, number, pod, text, validate_workload_selector,
+    CompiledFieldRules, ErrorList, FieldPath, FieldRule, JsonLookupExt, SPEC, WorkloadKind, has, indexed_job,
+    is_new, is_true, job_policies, job_status, names, number, pod, text, validate_workload_selector,
 };
 
 pub(super) const JOB: &[FieldRule] = &[
@@ -40,56 +40,77 @@ const TEMPLATE_WITH_MUTABLE_RESOURCES: &[FieldRule] = &[(
     "",
     Gated(
         MutableSchedulingDirectivesForSuspendedJobs,
-        &[("", Update(validate_template_update::<true, true>))],
-        &[("", Update(validate_template_update::<true, false>))],
+        &[("", Update(|new, old| validate_template_update(new, old, MutableParts::ALL)))],
+        &[("", Update(|new, old| validate_template_update(new, old, MutableParts::RESOURCES)))],
     ),
 )];
 const TEMPLATE_WITH_FIXED_RESOURCES: &[FieldRule] = &[(
     "",
     Gated(
         MutableSchedulingDirectivesForSuspendedJobs,
-        &[("", Update(validate_template_update::<false, true>))],
-        &[("", Update(validate_template_update::<false, false>))],
+        &[("", Update(|new, old| validate_template_update(new, old, MutableParts::DIRECTIVES)))],
+        &[("", Update(|new, old| validate_template_update(new, old, MutableParts::NONE)))],
     ),
 )];
 
-/// Validates that a Job's pod template is unchanged. A suspended Job that has never started may change its
-/// scheduling directives. A suspended Job without active pods may change its container resources if `RESOURCES` is
-/// set, and its scheduling directives if `DIRECTIVES` is set.
-fn validate_template_update<const RESOURCES: bool, const DIRECTIVES: bool>(
-    new: &Value,
-    old: &Value,
-) -> Vec<FieldError> {
-    let status = &old["status"];
-    let is_suspended = is_true(&old["spec"], "suspend");
-    let is_unstarted = is_suspended && !has(status, "startTime");
-    let has_suspended_condition =
-        items(status, "conditions").iter().any(|it| it["type"] == "Suspended" && it["status"] == "True");
-    let is_idle = is_suspended
-        && number(status, "active").unwrap_or(0) == 0
-        && (has_suspended_condition || is_unstarted);
-    let new_value = &new["spec"]["template"];
-    let old_value = &old["spec"]["template"];
-    let has_mutable_directives = if DIRECTIVES { is_idle } else { is_unstarted };
-    let rest = |template: &Value| {
+/// The parts of a Job's pod template that an update may change.
+#[derive(Clone, Copy)]
+struct MutableParts {
+    resources: bool,
+    scheduling_directives: bool,
+}
+
+impl MutableParts {
+    const ALL: Self = Self { resources: true, scheduling_directives: true };
+    const RESOURCES: Self = Self { resources: true, scheduling_directives: false };
+    const DIRECTIVES: Self = Self { resources: false, scheduling_directives: true };
+    const NONE: Self = Self { resources: false, scheduling_directives: false };
+
+    /// Returns a copy of `template` without these parts.
+    fn strip(self, template: &Value) -> Value {
         let mut template = template.clone();
-        if has_mutable_directives {
+        if self.scheduling_directives {
             strip_scheduling_directives(&mut template);
         }
-        if RESOURCES && is_idle {
+        if self.resources {
             strip_container_resources(&mut template);
         }
         template
-    };
-    if new_value == old_value || rest(new_value) == rest(old_value) {
-        return Vec::new();
     }
-    vec![FieldError::invalid("spec.template", new_value.clone(), "field is immutable")]
 }
 
+/// Validates that a Job's pod template is unchanged. A suspended Job without active pods may change the `gated`
+/// parts, which the feature gates enable.
+fn validate_template_update(new: &Value, old: &Value, gated: MutableParts) -> Vec<FieldError> {
+    let new_template = &new["spec"]["template"];
+    let old_template = &old["spec"]["template"];
+    if new_template == old_template {
+        return Vec::new();
+    }
+
+    let status = &old["status"];
+    let is_suspended = is_true(&old["spec"], "suspend");
+    let is_unstarted = is_suspended && !has(status, "startTime");
+    let is_idle = is_suspended
+        && number(status, "active").unwrap_or(0) == 0
+        && (job_status::has_condition(status, "Suspended") || is_unstarted);
+    let mutable = MutableParts {
+        resources: gated.resources && is_idle,
+        // Even without the gate, a Job that has never started may change its scheduling directives.
+        scheduling_directives: if gated.scheduling_directives { is_idle } else { is_unstarted },
+    };
+
+    if mutable.strip(new_template) == mutable.strip(old_template) {
+        return Vec::new();
+    }
+    vec![FieldError::invalid("spec.template", new_template.clone(), "field is immutable")]
+}
+
+/// Removes the mutable requests and limits from a pod template. Resource claims stay immutable.
 fn strip_container_resources(template: &mut Value) {
     for list in ["/spec/containers", "/spec/initContainers"] {
-        for container in template.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
+        let Some(Value::Array(containers)) = template.pointer_mut(list) else { continue };
+        for container in containers {
             if let Some(Value::Object(resources)) = container.get_mut("resources") {
                 resources.retain(|key, _| key == "claims");
             }
@@ -99,16 +120,16 @@ fn strip_container_resources(template: &mut Value) {
 
 /// Validates a change of `completions`, which only an indexed Job allows, and only to the
 /// value of `parallelism`.
-fn validate_completions_update(new_value: &Value, old_value: &Value) -> Vec<FieldError> {
+fn validate_completions_update(new_spec: &Value, old_spec: &Value) -> Vec<FieldError> {
     let mut errors = ErrorList::default();
     let path = &SPEC.child("completions");
-    let count = &new_value["completions"];
-    if new_value["completionMode"] == "Indexed" {
+    let count = &new_spec["completions"];
+    if new_spec["completionMode"] == "Indexed" {
         let is_allowed =
-            count.is_null() || *count == old_value["completions"] || *count == new_value["parallelism"];
+            count.is_null() || *count == old_spec["completions"] || *count == new_spec["parallelism"];
         errors.ensure(path, count, is_allowed, "can only be modified in tandem with spec.parallelism");
     } else {
-        errors.immutable(count, &old_value["completions"], path);
+        errors.immutable(count, &old_spec["completions"], path);
     }
     errors.0
 }
@@ -146,32 +167,36 @@ static JOB_SPEC: LazyLock<CompiledFieldRules> = LazyLock::new(|| {
 fn validate_selector(errors: &mut ErrorList, job: &Value, _: &FieldPath<'_>) {
     let spec = &job["spec"];
     if has(spec, "selector") || is_true(spec, "manualSelector") || !is_new(job) {
-        validate_workload_selector(errors, spec, "job");
+        validate_workload_selector(errors, spec, WorkloadKind::Job);
     }
 }
 
 /// Validates that a Job's generated selector and labels use its own name and UID. A copy of another Job would
 /// otherwise adopt that Job's pods.
 fn validate_generated_selector(errors: &mut ErrorList, job: &Value, path: &FieldPath<'_>) {
-    let spec = &job["spec"];
-    let path = path.child("spec.template.metadata.labels");
-    let Some(selector) = spec.get("selector").filter(|_| has(&job["metadata"], "uid")) else { return };
-    let own = GENERATED_LABELS.map(|(key, field)| (key, text(&job["metadata"], field)));
-    for (key, expected) in own {
-        match spec["template"]["metadata"]["labels"][key].as_str() {
-            None => errors.add(FieldError::required(path.key(key), format!("must be '{expected}'"))),
-            Some(other) if other != expected => errors.ensure(
-                &path.key(key),
-                &spec["template"]["metadata"]["labels"],
-                false,
-                &format!("must be '{expected}'"),
-            ),
-            Some(_) => {}
+    let metadata = &job["metadata"];
+    if !has(metadata, "uid") {
+        return;
+    }
+    let Some(selector) = job["spec"].get("selector") else { return };
+
+    let labels = &job["spec"]["template"]["metadata"]["labels"];
+    let labels_path = path.child("spec.template.metadata.labels");
+    let generated = GENERATED_LABELS.map(|(key, field)| (key, text(metadata, field)));
+    for (key, expected) in generated {
+        let path = &labels_path.key(key);
+        match labels[key].as_str() {
+            Some(value) if value == expected => {}
+            Some(_) => errors.invalid(path, labels, &format!("must be '{expected}'")),
+            None => errors.add(FieldError::required(path, format!("must be '{expected}'"))),
         }
     }
-    let is_foreign =
-        LabelSelector::from_object(selector).is_ok_and(|it| !it.matches_object(&Value::from_iter(own)));
-    errors.ensure(&SPEC.child("selector"), selector, !is_foreign, "`selector` not auto-generated");
+
+    // `validate_selector` reports a selector that does not parse.
+    let generated: Value = generated.into_iter().collect();
+    if LabelSelector::from_object(selector).is_ok_and(|parsed| !parsed.matches_object(&generated)) {
+        errors.invalid(&SPEC.child("selector"), selector, "`selector` not auto-generated");
+    }
 }
 
 /// The generated labels of a Job's pods, each with the Job metadata field that provides its value.
@@ -185,10 +210,15 @@ const GENERATED_LABELS: [(&str, &str); 4] = [
 /// Validates that an indexed Job's pod hostnames, `<name>-<index>`, are valid DNS labels.
 fn validate_pod_hostnames(errors: &mut ErrorList, object: &Value, _: &FieldPath<'_>) {
     let spec = &object["spec"];
-    let name = object.at("/metadata/name").and_then(Value::as_str).unwrap_or_default();
-    let last = number(spec, "completions").filter(|n| *n > 0 && text(spec, "completionMode") == "Indexed");
-    let Some(host) = last.map(|completions| format!("{name}-{}", completions - 1)) else { return };
-    if !name.is_empty() && !names::dns1123_label(&host).is_empty() {
+    let name = text(&object["metadata"], "name");
+    let completions = number(spec, "completions").unwrap_or_default();
+    if name.is_empty() || completions <= 0 || text(spec, "completionMode") != "Indexed" {
+        return;
+    }
+
+    // The last index gives the longest hostname.
+    let host = format!("{name}-{}", completions - 1);
+    if !names::dns1123_label(&host).is_empty() {
         let detail = format!("will not able to create pod with invalid DNS label: {host}");
         errors.add(FieldError::invalid("metadata.name", name, detail));
     }

@@ -73,58 +73,76 @@ fn validate_failure_rule(
         errors.check_format(&path, "type", text(pattern, "type"), names::label_key);
         validate_enum(errors, pattern, &path, "status", &["False", "True", "Unknown"]);
     }
-    let detail = match (rule.get("onExitCodes").is_some(), items(rule, "onPodConditions").is_empty()) {
-        (true, false) => "specifying both OnExitCodes and OnPodConditions is not supported",
-        (false, true) => "specifying one of OnExitCodes and OnPodConditions is required",
-        _ => return,
-    };
-    let kind = FieldErrorKind::Invalid;
-    let path = path.to_string();
-    let detail = detail.to_owned();
-    errors.add(FieldError { kind, path, value: None, detail });
+
+    let has_exit_codes = rule.get("onExitCodes").is_some();
+    let has_pod_conditions = !items(rule, "onPodConditions").is_empty();
+    if has_exit_codes && has_pod_conditions {
+        errors.add(invalid_rule(path, "specifying both OnExitCodes and OnPodConditions is not supported"));
+    } else if !has_exit_codes && !has_pod_conditions {
+        errors.add(invalid_rule(path, "specifying one of OnExitCodes and OnPodConditions is required"));
+    }
 }
 
+/// Returns an `Invalid` error that omits the value.
+fn invalid_rule(path: &FieldPath<'_>, detail: &str) -> FieldError {
+    FieldError {
+        kind: FieldErrorKind::Invalid,
+        path: path.to_string(),
+        value: None,
+        detail: detail.to_owned(),
+    }
+}
+
+/// Validates a rule's `onExitCodes`. `names` are those of the containers in the pod template.
 fn validate_exit_codes(errors: &mut ErrorList, codes: &Value, path: &FieldPath<'_>, names: &BTreeSet<&str>) {
     validate_enum(errors, codes, path, "operator", &["In", "NotIn"]);
-    let name = codes.get("containerName").and_then(Value::as_str);
-    if let Some(name) = name.filter(|name| !names.contains(name)) {
+    if let Some(name) = codes["containerName"].as_str()
+        && !names.contains(name)
+    {
         let detail = "must be one of the container or initContainer names in the pod template";
         errors.add(FieldError::invalid(path.child("containerName"), name, detail));
     }
-    let values = codes.get("values").cloned().unwrap_or_default();
-    let all = || items(codes, "values").iter().filter_map(Value::as_i64);
-    if all().next().is_none() {
-        let detail = "at least one value is required";
-        errors.add(FieldError::invalid(path.child("values"), values.clone(), detail));
+
+    let values_path = path.child("values");
+    if exit_codes(codes).next().is_none() {
+        errors.invalid(&values_path, &codes["values"], "at least one value is required");
     }
     validate_max_items(errors, codes, path, "values", MAX_EXIT_CODES);
+
     let mut seen = BTreeSet::new();
-    for (at, code) in all().enumerate() {
-        let path = || format!("{path}.values[{at}]");
+    for (index, code) in exit_codes(codes).enumerate() {
         if code == 0 && text(codes, "operator") == "In" {
-            errors.add(FieldError::invalid(path(), code, "must not be 0 for the In operator"));
+            errors.invalid(&values_path.index(index), code, "must not be 0 for the In operator");
         }
         if !seen.insert(code) {
-            errors.add(FieldError::duplicate(path(), code));
+            errors.add(FieldError::duplicate(values_path.index(index), code));
         }
     }
-    if !all().is_sorted() {
-        errors.add(FieldError::invalid(path.child("values"), values, "must be ordered"));
+    if !exit_codes(codes).is_sorted() {
+        errors.invalid(&values_path, &codes["values"], "must be ordered");
     }
+}
+
+fn exit_codes(requirement: &Value) -> impl Iterator<Item = i64> {
+    items(requirement, "values").iter().filter_map(Value::as_i64)
+}
+
+/// Returns a success policy rule with the field names of upstream's Go struct, for an error message.
+fn with_go_field_names(rule: &Value) -> Value {
+    json!({"SucceededIndexes": rule.get("succeededIndexes"), "SucceededCount": rule.get("succeededCount")})
 }
 
 fn validate_success_policy(errors: &mut ErrorList, spec: &Value, policy: &Value, path: &FieldPath<'_>) {
     if text(spec, "completionMode") != "Indexed" {
-        let rule = |rule: &Value| json!({"SucceededIndexes": rule.get("succeededIndexes"), "SucceededCount": rule.get("succeededCount")});
-        let rules: Vec<Value> = items(policy, "rules").iter().map(rule).collect();
+        let rules: Vec<Value> = items(policy, "rules").iter().map(with_go_field_names).collect();
         errors.add(FieldError::invalid(path, json!({"Rules": rules}), "requires indexed completion mode"));
         return;
     }
-    if items(policy, "rules").is_empty() {
-        let detail = "at least one rules must be specified when the successPolicy is specified";
-        errors.add(FieldError::required(path.child("rules"), detail));
-    }
+
+    let detail = "at least one rules must be specified when the successPolicy is specified";
+    errors.require_items(policy, path, "rules", detail);
     validate_max_items(errors, policy, path, "rules", MAX_RULES);
+
     // An indexed Job without `completions` is rejected anyway.
     let Some(completions) = number(spec, "completions") else { return };
     for (path, rule) in each(policy, path, "rules") {
@@ -139,6 +157,7 @@ fn validate_success_rule(errors: &mut ErrorList, rule: &Value, path: &FieldPath<
         let detail = "at least one of succeededCount or succeededIndexes must be specified";
         errors.add(FieldError::required(path, detail));
     }
+
     let mut listed = 0;
     if let Some(list) = list {
         let path = path.child("succeededIndexes");
@@ -147,23 +166,21 @@ fn validate_success_rule(errors: &mut ErrorList, rule: &Value, path: &FieldPath<
         }
         match indexed_job::count_indexes(list, completions) {
             Ok(count) => listed = count,
-            Err(reason) => {
-                errors.add(FieldError::invalid(
-                    path,
-                    list,
-                    format!("error parsing succeededIndexes: {reason}"),
-                ));
-            }
+            Err(error) => errors.invalid(&path, list, &format!("error parsing succeededIndexes: {error}")),
         }
     }
+
+    let Some(count) = count else { return };
     errors.nonnegative(rule, path, "succeededCount");
-    let bounds = [
-        (completions, "the number of specified completions"),
-        (listed, "the number of indexes in the specified succeededIndexes field"),
-    ];
-    let bounds = bounds.into_iter().take(if list.is_some() { 2 } else { 1 });
-    for (max, what) in bounds.filter(|(max, _)| count.is_some_and(|count| count > *max)) {
-        let detail = format!("must be less than or equal to {max} ({what})");
-        errors.add(FieldError::invalid(path.child("succeededCount"), count, detail));
+    if count > completions {
+        let detail =
+            format!("must be less than or equal to {completions} (the number of specified completions)");
+        errors.invalid(&path.child("succeededCount"), count, &detail);
+    }
+    if list.is_some() && count > listed {
+        let detail = format!(
+            "must be less than or equal to {listed} (the number of indexes in the specified succeededIndexes field)"
+        );
+        errors.invalid(&path.child("succeededCount"), count, &detail);
     }
 }

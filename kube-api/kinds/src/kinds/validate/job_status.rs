@@ -55,7 +55,8 @@ const EXCLUSIVE_CONDITIONS: [(&str, &str); 4] = [
 const TERMINAL_CONDITIONS: [(&str, &str); 2] =
     [("Failed", "FailureTarget"), ("Complete", "SuccessCriteriaMet")];
 
-fn has_condition(status: &Value, ty: &str) -> bool {
+/// Whether a Job's status has a condition of this type that is true.
+pub(super) fn has_condition(status: &Value, ty: &str) -> bool {
     items(status, "conditions")
         .iter()
         .any(|condition| condition["type"] == ty && condition["status"] == "True")
@@ -75,27 +76,25 @@ fn conditions_error(detail: String) -> FieldError {
 }
 
 fn validate_conditions(errors: &mut ErrorList, status: &Value, _: &FieldPath<'_>) {
-    for (one, other) in EXCLUSIVE_CONDITIONS
-        .iter()
-        .filter(|(one, other)| has_condition(status, one) && has_condition(status, other))
-    {
-        errors.add(conditions_error(format!("cannot set {one}=True and {other}=true conditions")));
+    for (one, other) in EXCLUSIVE_CONDITIONS {
+        if has_condition(status, one) && has_condition(status, other) {
+            errors.add(conditions_error(format!("cannot set {one}=True and {other}=true conditions")));
+        }
     }
-    for (end, first) in TERMINAL_CONDITIONS
-        .iter()
-        .filter(|(end, first)| has_condition(status, end) && !has_condition(status, first))
-    {
-        errors.add(conditions_error(format!(
-            "cannot set {end}=True condition without the {first}=true condition"
-        )));
+    for (terminal, interim) in TERMINAL_CONDITIONS {
+        if has_condition(status, terminal) && !has_condition(status, interim) {
+            let detail = format!("cannot set {terminal}=True condition without the {interim}=true condition");
+            errors.add(conditions_error(detail));
+        }
     }
 }
 
 fn validate_uncounted_pods(errors: &mut ErrorList, pods: &Value, path: &FieldPath<'_>) {
     let mut seen = BTreeSet::new();
     for (path, uid) in each(pods, path, "succeeded").chain(each(pods, path, "failed")) {
-        errors.ensure(&path, uid, uid != "", "must not be empty");
-        if uid != "" && !seen.insert(uid.as_str()) {
+        if uid == "" {
+            errors.invalid(&path, uid, "must not be empty");
+        } else if !seen.insert(uid.as_str()) {
             errors.add(FieldError::duplicate(path, uid.clone()));
         }
     }
@@ -115,30 +114,31 @@ fn validate_times(errors: &mut ErrorList, job: &Value, path: &FieldPath<'_>) {
 /// Validates `completedIndexes` and `failedIndexes`.
 fn validate_index_lists(errors: &mut ErrorList, job: &Value, path: &FieldPath<'_>) {
     let spec = &job["spec"];
-    let path = path.child("status");
-    let is_indexed = spec["completionMode"] == "Indexed";
-    let has_per_index_limit = has(spec, "backoffLimitPerIndex");
-    for (key, is_read, may, detail) in [
-        (
-            "completedIndexes",
-            true,
-            is_indexed,
-            "cannot set non-empty completedIndexes when non-indexed completion mode",
-        ),
-        (
-            "failedIndexes",
-            has_per_index_limit,
-            has_per_index_limit,
-            "cannot set non-null failedIndexes when backoffLimitPerIndex is null",
-        ),
-    ] {
-        let Some(list) = job["status"][key].as_str() else { continue };
-        if let Some(Err(fault)) =
-            number(spec, "completions").filter(|_| is_read).map(|all| indexed_job::count_indexes(list, all))
-        {
-            errors.add(FieldError::invalid(path.child(key), list, format!("error parsing {key}: {fault}")));
+    let path = &path.child("status");
+
+    if let Some(list) = job["status"]["completedIndexes"].as_str() {
+        validate_index_list(errors, spec, path, "completedIndexes", list);
+        if spec["completionMode"] != "Indexed" {
+            let detail = "cannot set non-empty completedIndexes when non-indexed completion mode";
+            errors.invalid(&path.child("completedIndexes"), list, detail);
         }
-        errors.ensure(&path.child(key), list, may, detail);
+    }
+
+    if let Some(list) = job["status"]["failedIndexes"].as_str() {
+        if has(spec, "backoffLimitPerIndex") {
+            validate_index_list(errors, spec, path, "failedIndexes", list);
+        } else {
+            let detail = "cannot set non-null failedIndexes when backoffLimitPerIndex is null";
+            errors.invalid(&path.child("failedIndexes"), list, detail);
+        }
+    }
+}
+
+fn validate_index_list(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>, key: &str, list: &str) {
+    if let Some(completions) = number(spec, "completions")
+        && let Err(error) = indexed_job::count_indexes(list, completions)
+    {
+        errors.invalid(&path.child(key), list, &format!("error parsing {key}: {error}"));
     }
 }
 
@@ -148,24 +148,23 @@ fn validate_irreversible_fields(new: &Value, old: &Value) -> Vec<FieldError> {
     let mut errors = ErrorList::default();
     let new_status = &new["status"];
     let old_status = &old["status"];
-    let irreversible = ["Failed", "Complete", "FailureTarget", "SuccessCriteriaMet"];
-    for ty in
-        irreversible.into_iter().filter(|ty| has_condition(old_status, ty) && !has_condition(new_status, ty))
-    {
-        let terminal = if ty == "SuccessCriteriaMet" { "" } else { "terminal " };
-        errors.add(conditions_error(format!("cannot disable the {terminal}{ty}=True condition")));
+
+    for ty in ["Failed", "Complete", "FailureTarget", "SuccessCriteriaMet"] {
+        if has_condition(old_status, ty) && !has_condition(new_status, ty) {
+            let terminal = if ty == "SuccessCriteriaMet" { "" } else { "terminal " };
+            errors.add(conditions_error(format!("cannot disable the {terminal}{ty}=True condition")));
+        }
     }
+
     if has(new_status, "completionTime") && has(old_status, "completionTime") {
-        errors.immutable(
-            &new_status["completionTime"],
-            &old_status["completionTime"],
-            &FieldPath::new("status.completionTime"),
-        );
+        let path = &FieldPath::new("status.completionTime");
+        errors.immutable(&new_status["completionTime"], &old_status["completionTime"], path);
     }
+
     let is_suspended = is_true(&new["spec"], "suspend") || has_condition(old_status, "Suspended");
     if has(old_status, "startTime") && new_status["startTime"] != old_status["startTime"] && !is_suspended {
-        errors
-            .add(FieldError::required("status.startTime", "startTime cannot be removed for unsuspended job"));
+        let detail = "startTime cannot be removed for unsuspended job";
+        errors.add(FieldError::required("status.startTime", detail));
     }
     errors.0
 }

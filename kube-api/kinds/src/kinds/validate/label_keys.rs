@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::{ErrorList, FieldPath, JsonLookupExt, each, names, text};
+use super::{ErrorList, FieldPath, JsonLookupExt, each, entries, items, names, strings, text};
 
 pub(super) fn validate_label_keys(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
     for kind in ["podAffinity", "podAntiAffinity"] {
@@ -32,41 +32,45 @@ fn validate_term_keys(errors: &mut ErrorList, term: &Value, path: &FieldPath<'_>
     validate_key_list(errors, term, path, "matchLabelKeys");
     validate_key_list(errors, term, path, "mismatchLabelKeys");
     validate_not_in_selector(errors, term, path);
-    let others: BTreeSet<_> = keys(term, "mismatchLabelKeys").collect();
-    for (at, key) in keys(term, "matchLabelKeys").enumerate().filter(|(_, key)| others.contains(key)) {
-        let detail = "exists in both matchLabelKeys and mismatchLabelKeys";
-        errors.add(FieldError::invalid(format!("{path}.matchLabelKeys[{at}]"), key, detail));
-    }
-}
 
-fn keys<'v>(term: &'v Value, field: &str) -> impl Iterator<Item = &'v str> {
-    term.field(field).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
+    let mismatch_keys: BTreeSet<_> = strings(term, "mismatchLabelKeys").collect();
+    for (index, key) in strings(term, "matchLabelKeys").enumerate() {
+        if mismatch_keys.contains(key) {
+            let detail = "exists in both matchLabelKeys and mismatchLabelKeys";
+            errors.invalid(&path.child("matchLabelKeys").index(index), key, detail);
+        }
+    }
 }
 
 fn validate_key_list(errors: &mut ErrorList, term: &Value, path: &FieldPath<'_>, field: &str) {
     let path = path.child(field);
-    if term.field("labelSelector").is_none() && keys(term, field).next().is_some() {
+    if term.field("labelSelector").is_none() && strings(term, field).next().is_some() {
         errors.add(FieldError::forbidden(path, "must not be specified when labelSelector is not set"));
         return;
     }
-    for (at, key) in keys(term, field).enumerate() {
-        errors.add_invalid(&path.index(at), key, names::label_key(key));
+    for (index, key) in strings(term, field).enumerate() {
+        errors.add_invalid(&path.index(index), key, names::label_key(key));
     }
 }
 
 /// Rejects keys that are in both `matchLabelKeys` and the selector. As upstream, the error's path omits the
 /// field name.
 fn validate_not_in_selector(errors: &mut ErrorList, term: &Value, path: &FieldPath<'_>) {
+    let Some(selector) = term.field("labelSelector") else { return };
     let index_by_key: HashMap<_, _> =
-        keys(term, "matchLabelKeys").enumerate().map(|(at, key)| (key, at)).collect();
-    let Some(selector) = term.field("labelSelector").filter(|_| !index_by_key.is_empty()) else { return };
-    let labels = selector.field("matchLabels").and_then(Value::as_object).into_iter().flatten();
-    let mut selector_keys: BTreeSet<&str> = labels.map(|(key, _)| key.as_str()).collect();
-    for (_, expression) in each(selector, path, "matchExpressions") {
+        strings(term, "matchLabelKeys").enumerate().map(|(index, key)| (key, index)).collect();
+    if index_by_key.is_empty() {
+        return;
+    }
+
+    // One occurrence of a key may be the expression that the server merged in, so only a repetition is an error.
+    let mut seen: BTreeSet<&str> = entries(selector, "matchLabels").map(|(key, _)| key.as_str()).collect();
+    for expression in items(selector, "matchExpressions") {
         let key = text(expression, "key");
-        if let (Some(at), false) = (index_by_key.get(key), selector_keys.insert(key)) {
+        let is_repeated = !seen.insert(key);
+        if is_repeated && let Some(index) = index_by_key.get(key) {
             let detail = "exists in both matchLabelKeys and labelSelector";
-            errors.add(FieldError::invalid(format!("{path}[{at}]"), key, detail));
+            errors.add(FieldError::invalid(format!("{path}[{index}]"), key, detail));
         }
     }
 }

@@ -21,11 +21,11 @@ pub(super) const INGRESS: &[FieldRule] = &[("status.loadBalancer.ingress[]", Inc
 
 const INGRESS_POINT: &[FieldRule] = &[
     ("ip", Format(formats::ip)),
-    ("", When(|place| has(place, "ip"), &[("ipMode", OneOfIfSet(&["Proxy", "VIP"]))])),
+    ("", When(|ingress| has(ingress, "ip"), &[("ipMode", OneOfIfSet(&["Proxy", "VIP"]))])),
     (
         "",
         When(
-            |place| !has(place, "ip"),
+            |ingress| !has(ingress, "ip"),
             &[("ipMode", Forbidden("may not be specified when `ip` is not set"))],
         ),
     ),

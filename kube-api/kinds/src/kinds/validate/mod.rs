@@ -1,8 +1,8 @@
 //! Validates objects of the built-in kinds, with upstream's error messages and, as far as clients can tell,
 //! in upstream's order.
 //!
-//! [`tables`] lists each kind's rules: a field path ([`checks`]) and a constraint on its value or its updates
-//! ([`check`]). An update that leaves an invalid field unchanged passes ([`ratchet`]).
+//! [`tables`] lists each kind's rules: a field path ([`rule_tree`]) and a constraint on its value or its
+//! updates ([`check`]). An update that leaves an invalid field unchanged passes ([`ratchet`]).
 //!
 //! Unlike upstream, most errors show a struct as the client wrote it rather than in Go's format, and errors
 //! about immutable fields include no diff.
@@ -13,7 +13,6 @@ pub(super) mod annotations;
 mod autoscaler;
 pub(super) mod certificate;
 mod check;
-mod checks;
 mod classes;
 mod cluster_network;
 mod container;
@@ -54,6 +53,7 @@ mod requirements;
 mod resource_slice;
 mod resources;
 mod restart;
+mod rule_tree;
 mod schedule;
 mod scheduling_gates;
 mod security;
@@ -76,13 +76,14 @@ mod tests;
 
 use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_values::names;
+use kube_api_values::quantity::Quantity;
 use serde_json::Value;
 
 use check::{FieldConstraint, FieldRule};
-use checks::CompiledFieldRules;
 use errors::ErrorList;
 use path::{FieldPath, ROOT, SPEC};
-use selector::{label_selector, validate_workload_selector};
+use rule_tree::CompiledFieldRules;
+use selector::{WorkloadKind, label_selector, validate_workload_selector};
 
 pub(super) const PROTOCOLS: &[&str] = &["SCTP", "TCP", "UDP"];
 
@@ -115,7 +116,27 @@ pub(super) fn each<'v, 'p>(
     path: &'p FieldPath<'p>,
     key: &'p str,
 ) -> impl Iterator<Item = (FieldPath<'p>, &'v Value)> {
-    items(object, key).iter().enumerate().map(move |(at, element)| (path.child(key).index(at), element))
+    items(object, key).iter().enumerate().map(move |(index, item)| (path.child(key).index(index), item))
+}
+
+/// Whether a list field has at least one item.
+fn has_items(object: &Value, key: &str) -> bool {
+    !items(object, key).is_empty()
+}
+
+/// Iterates over the strings in a list field.
+fn strings<'v>(object: &'v Value, key: &str) -> impl Iterator<Item = &'v str> {
+    items(object, key).iter().filter_map(Value::as_str)
+}
+
+/// Iterates over the entries of a map field.
+fn entries<'v>(object: &'v Value, key: &str) -> impl Iterator<Item = (&'v String, &'v Value)> {
+    object.field(key).and_then(Value::as_object).into_iter().flatten()
+}
+
+/// Parses a quantity such as `500m`; `None` if the value is not a string or is malformed.
+fn parse_quantity(value: &Value) -> Option<Quantity> {
+    value.as_str()?.parse().ok()
 }
 
 /// Whether a field is present and not `null`.

@@ -14,21 +14,24 @@ pub(super) fn validate_volume_mounts(
     path: &FieldPath<'_>,
     pod: &ContainerValidationContext<'_>,
 ) {
-    let [names, device_paths] =
-        ["name", "devicePath"].map(|key| field_values(container, "volumeDevices", key));
+    let device_names = field_values(container, "volumeDevices", "name");
+    let device_paths = field_values(container, "volumeDevices", "devicePath");
+
     let mut paths = BTreeSet::new();
     for (mount_path, mount) in each(container, path, "volumeMounts") {
         let name = text(mount, "name");
-        let target = text(mount, "mountPath");
         errors.required(mount, &mount_path, "name");
         if !pod.volumes.contains_key(name) {
             errors.add(FieldError::not_found(mount_path.child("name"), name));
         }
+
+        let target = text(mount, "mountPath");
         errors.required(mount, &mount_path, "mountPath");
         if !paths.insert(target) {
             errors.add(FieldError::invalid(mount_path.child("mountPath"), target, "must be unique"));
         }
-        if names.contains(name) {
+
+        if device_names.contains(name) {
             let detail = "must not already exist in volumeDevices";
             errors.add(FieldError::invalid(mount_path.child("name"), name, detail));
         }
@@ -86,14 +89,14 @@ fn validate_propagation(
     if !matches!(recursive, "Enabled" | "IfPossible") {
         return;
     }
-    let mut reject = |detail: &str| {
-        errors.add(FieldError::forbidden(list.child("recursiveReadOnly"), detail));
-    };
+
+    let path = list.child("recursiveReadOnly");
     if !is_true(mount, "readOnly") {
-        reject("may only be specified when readOnly is true");
+        errors.add(FieldError::forbidden(path, "may only be specified when readOnly is true"));
     }
     if !matches!(mode, "" | "None") {
-        reject("may only be specified when mountPropagation is None or not specified");
+        let detail = "may only be specified when mountPropagation is None or not specified";
+        errors.add(FieldError::forbidden(path, detail));
     }
 }
 
@@ -107,50 +110,50 @@ pub(super) fn validate_volume_devices(
     if items(container, "volumeDevices").is_empty() {
         return;
     }
-    let [mounted, mount_paths] =
-        ["name", "mountPath"].map(|key| field_values(container, "volumeMounts", key));
+    let mount_names = field_values(container, "volumeMounts", "name");
+    let mount_paths = field_values(container, "volumeMounts", "mountPath");
+
     let mut names = BTreeSet::new();
     let mut paths = BTreeSet::new();
     for (path, device) in each(container, path, "volumeDevices") {
-        let name = text(device, "name");
-        let target = text(device, "devicePath");
-        let name_field = path.child("name");
-        let path_field = path.child("devicePath");
         errors.required(device, &path, "name");
         errors.required(device, &path, "devicePath");
+
+        let name = text(device, "name");
+        let name_field = &path.child("name");
         let volume = pod.volumes.get(name);
         if volume.is_none() {
             errors.add(FieldError::not_found(name_field, name));
         }
-        let is_claim =
-            |volume: &&Value| volume.field("persistentVolumeClaim").or(volume.field("ephemeral")).is_some();
-        let cases = [
-            (!name.is_empty() && !names.insert(name), &name_field, name, "must be unique"),
-            (
-                volume.is_some_and(|volume| !is_claim(volume)),
-                &name_field,
-                name,
-                "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode",
-            ),
-            (!paths.insert(target), &path_field, target, "must be unique"),
-            (
-                !formats::no_backsteps(target).is_empty(),
-                &path_field,
-                target,
-                "can not contain backsteps ('..')",
-            ),
-            (mounted.contains(name), &name_field, name, "must not already exist in volumeMounts"),
-            (
-                mount_paths.contains(target),
-                &path_field,
-                target,
-                "must not already exist as a path in volumeMounts",
-            ),
-        ];
-        for (_, path, value, detail) in cases.into_iter().filter(|(wrong, ..)| *wrong) {
-            errors.add(FieldError::invalid(path, value, detail));
+        if !name.is_empty() && !names.insert(name) {
+            errors.invalid(name_field, name, "must be unique");
+        }
+        if volume.is_some_and(|volume| !is_backed_by_claim(volume)) {
+            let detail =
+                "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode";
+            errors.invalid(name_field, name, detail);
+        }
+
+        let target = text(device, "devicePath");
+        let path_field = &path.child("devicePath");
+        if !paths.insert(target) {
+            errors.invalid(path_field, target, "must be unique");
+        }
+        if !formats::no_backsteps(target).is_empty() {
+            errors.invalid(path_field, target, "can not contain backsteps ('..')");
+        }
+
+        if mount_names.contains(name) {
+            errors.invalid(name_field, name, "must not already exist in volumeMounts");
+        }
+        if mount_paths.contains(target) {
+            errors.invalid(path_field, target, "must not already exist as a path in volumeMounts");
         }
     }
+}
+
+fn is_backed_by_claim(volume: &Value) -> bool {
+    volume.field("persistentVolumeClaim").is_some() || volume.field("ephemeral").is_some()
 }
 
 /// Collects the string field `key` of every item in a list.

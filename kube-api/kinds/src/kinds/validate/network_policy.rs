@@ -17,61 +17,64 @@ pub(super) const NETWORK_POLICY: &[FieldRule] = &[
     ("spec.policyTypes[]", Supported(&["Ingress", "Egress"])),
 ];
 
+/// Validates a port, or a range from a numeric `port` to `endPort`.
 fn validate_port(errors: &mut ErrorList, port: &Value, path: &FieldPath<'_>) {
     errors.one_of_if_set(port, path, "protocol", &["TCP", "UDP", "SCTP"]);
-    let first = port.get("port");
-    let last = number(port, "endPort");
-    let end = path.child("endPort");
-    if let Some(first) = first {
-        errors.check_port_or_name(first, &path.child("port"));
+    let start = port.get("port");
+    if let Some(start) = start {
+        errors.check_port_or_name(start, &path.child("port"));
     }
-    let Some(last) = last else { return };
-    let detail = match first {
-        None => "may not be specified when `port` is not specified",
-        Some(Value::String(_)) => "may not be specified when `port` is non-numeric",
-        Some(first) if first.as_i64().is_some_and(|first| last < first) => {
-            errors.ensure(&end, first, false, "must be greater than or equal to `port`");
-            return errors.check_port(path, "endPort", last);
+
+    let Some(end) = number(port, "endPort") else { return };
+    let end_path = &path.child("endPort");
+    match start {
+        None => errors.invalid(end_path, end, "may not be specified when `port` is not specified"),
+        Some(Value::String(_)) => {
+            errors.invalid(end_path, end, "may not be specified when `port` is non-numeric")
         }
-        Some(_) => return errors.check_port(path, "endPort", last),
-    };
-    errors.add(FieldError::invalid(end, last, detail));
+        Some(start) => {
+            if start.as_i64().is_some_and(|start| end < start) {
+                errors.invalid(end_path, start, "must be greater than or equal to `port`");
+            }
+            errors.check_port(path, "endPort", end);
+        }
+    }
 }
 
+/// Validates a peer, which has either selectors or an `ipBlock`.
 fn validate_peer(errors: &mut ErrorList, peer: &Value, path: &FieldPath<'_>) {
-    let selectors = ["podSelector", "namespaceSelector"];
-    for key in selectors {
+    let mut has_selector = false;
+    for key in ["podSelector", "namespaceSelector"] {
         if let Some(selector) = peer.get(key) {
+            has_selector = true;
             label_selector(errors, selector, &path.child(key));
         }
     }
-    let selects = selectors.iter().any(|key| peer.get(*key).is_some());
-    match peer.get("ipBlock") {
-        Some(block) => {
-            validate_ip_block(errors, block, &path.child("ipBlock"));
-            if selects {
-                errors.add(FieldError::forbidden(path, "may not specify both ipBlock and another peer"));
-            }
+
+    if let Some(block) = peer.get("ipBlock") {
+        validate_ip_block(errors, block, &path.child("ipBlock"));
+        if has_selector {
+            errors.add(FieldError::forbidden(path, "may not specify both ipBlock and another peer"));
         }
-        None if !selects => errors.add(FieldError::required(path, "must specify a peer")),
-        None => {}
+    } else if !has_selector {
+        errors.add(FieldError::required(path, "must specify a peer"));
     }
 }
 
 fn validate_ip_block(errors: &mut ErrorList, block: &Value, path: &FieldPath<'_>) {
-    if !errors.required(block, path, "cidr") {
-        return;
-    }
-    let cidr = text(block, "cidr");
-    errors.check_format(path, "cidr", cidr, formats::cidr);
-    let Some(cidr) = formats::parse_cidr(cidr) else { return };
+    errors.required_format(block, path, "cidr", formats::cidr);
+    let Some(cidr) = formats::parse_cidr(text(block, "cidr")) else { return };
+
     for (path, except) in each(block, path, "except") {
         let given = except.as_str().unwrap_or_default();
-        errors.add_invalid(&path, except, formats::cidr(given));
-        let smaller =
-            |except: IpNet| cidr.contains(&except.addr()) && except.prefix_len() > cidr.prefix_len();
-        if formats::parse_cidr(given).is_some_and(|except| !smaller(except)) {
-            errors.add(FieldError::invalid(path, given, "must be a strict subset of `cidr`"));
+        match formats::parse_cidr(given) {
+            Some(range) if is_strict_subset(range, cidr) => {}
+            Some(_) => errors.invalid(&path, given, "must be a strict subset of `cidr`"),
+            None => errors.add_invalid(&path, except, formats::cidr(given)),
         }
     }
+}
+
+fn is_strict_subset(inner: IpNet, outer: IpNet) -> bool {
+    outer.contains(&inner.addr()) && inner.prefix_len() > outer.prefix_len()
 }

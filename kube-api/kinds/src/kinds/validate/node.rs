@@ -59,25 +59,40 @@ fn validate_unique_addresses(new: &Value, old: &Value) -> Vec<FieldError> {
         return Vec::new();
     }
 
+    let mut errors = Vec::new();
     let mut seen = BTreeSet::new();
-    let numbered = addresses.as_array().into_iter().flatten().enumerate();
-    let repeated = numbered.filter(|(_, address)| !seen.insert(address.to_string()));
-    repeated
-        .map(|(index, address)| FieldError::duplicate(format!("status.addresses[{index}]"), address.clone()))
-        .collect()
+    for (path, address) in each(&new["status"], &FieldPath::new("status"), "addresses") {
+        if !seen.insert(address.to_string()) {
+            errors.push(FieldError::duplicate(path, address.clone()));
+        }
+    }
+    errors
 }
 
 fn has_one_cidr_per_family(ranges: &Value) -> bool {
-    let is_v6 = |at: usize| ranges[at].as_str().map(|range| range.contains(':'));
-    is_v6(1).is_none() || (is_v6(0) != is_v6(1) && is_v6(2).is_none())
+    match ranges.as_array().map(Vec::as_slice).unwrap_or_default() {
+        [] | [_] => true,
+        [first, second] => is_ipv6(first) != is_ipv6(second),
+        _ => false,
+    }
 }
 
-/// Validates that a node's `podCIDRs` and `providerID` do not change once they are set.
+fn is_ipv6(range: &Value) -> bool {
+    range.as_str().is_some_and(|range| range.contains(':'))
+}
+
+/// The spec fields that cannot change once they are set, each with its name in the error message.
+const SET_ONCE_FIELDS: [(&str, &str); 2] = [("podCIDRs", "podCIDR"), ("providerID", "providerID")];
+
 fn validate_set_once_fields(new: &Value, old: &Value) -> Vec<FieldError> {
-    let changed =
-        ["podCIDRs", "providerID"].into_iter().filter(|key| has(old, key) && new[*key] != old[*key]);
-    let detail = |name: &str| format!("node updates may not change {name} except from \"\" to valid");
-    changed.map(|key| FieldError::forbidden(SPEC.child(key), detail(key.trim_end_matches('s')))).collect()
+    let mut errors = Vec::new();
+    for (key, name) in SET_ONCE_FIELDS {
+        if has(old, key) && new[key] != old[key] {
+            let detail = format!("node updates may not change {name} except from \"\" to valid");
+            errors.push(FieldError::forbidden(SPEC.child(key), detail));
+        }
+    }
+    errors
 }
 
 #[cfg(test)]

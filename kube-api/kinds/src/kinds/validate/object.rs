@@ -7,12 +7,12 @@ use base64::engine::general_purpose::STANDARD;
 use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
 use serde::de::IgnoredAny;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::check::FieldConstraint::{
     AtLeast, Immutable, NotNegative, Object, Required, Since, Update, When, With,
 };
-use super::{ErrorList, FieldPath, FieldRule, JsonLookupExt, formats, is_true, names, text};
+use super::{ErrorList, FieldPath, FieldRule, entries, formats, is_true, names, text};
 
 pub(super) const CONFIG_MAP: &[FieldRule] =
     &[("", Object(validate_config_map)), ("", Update(validate_immutable_data))];
@@ -32,6 +32,11 @@ pub(super) const CONTROLLER_REVISION: &[FieldRule] = &[
 ];
 pub(super) const NAMESPACE: &[FieldRule] = &[("spec.finalizers[]", With(validate_namespace_finalizer))];
 
+/// The maximum total size of a ConfigMap's or Secret's data, in bytes.
+const MAX_DATA_BYTES: usize = 1024 * 1024;
+const DATA: FieldPath<'static> = FieldPath::new("data");
+const SERVICE_ACCOUNT_ANNOTATION: &str = "kubernetes.io/service-account.name";
+
 pub(super) fn finalizer_name_errors(name: &str) -> Vec<String> {
     let is_known = name.contains('/') || matches!(name, "kubernetes" | "orphan" | "foregroundDeletion");
     formats::error_unless(is_known, "name is neither a standard finalizer name nor is it fully qualified")
@@ -39,44 +44,36 @@ pub(super) fn finalizer_name_errors(name: &str) -> Vec<String> {
 
 fn validate_namespace_finalizer(errors: &mut ErrorList, name: &Value, path: &FieldPath<'_>) {
     let name = name.as_str().unwrap_or_default();
-    errors.add_invalid(
-        &path.without_subscript(),
-        name,
-        [names::label_key(name), finalizer_name_errors(name)].concat(),
-    );
+    let path = &path.without_subscript();
+    errors.add_invalid(path, name, names::label_key(name));
+    errors.add_invalid(path, name, finalizer_name_errors(name));
 }
 
-/// The maximum total size of a ConfigMap's or Secret's data, in bytes.
-const MAX_DATA_BYTES: usize = 1024 * 1024;
-
-fn entries<'v>(object: &'v Value, key: &str) -> impl Iterator<Item = (&'v String, &'v Value)> {
-    object.get(key).and_then(Value::as_object).into_iter().flatten()
+/// Returns the number of bytes in a base64 value, without decoding it.
+fn decoded_size(value: &Value) -> usize {
+    let encoded = value.as_str().unwrap_or_default();
+    let padding = encoded.bytes().rev().take_while(|byte| *byte == b'=').count();
+    (encoded.len() / 4 * 3).saturating_sub(padding)
 }
 
-/// Returns a value's size in bytes, after base64 decoding if it is `encoded`.
-fn data_size(value: &Value, encoded: bool) -> usize {
-    let text = value.as_str().unwrap_or_default();
-    if !encoded {
-        return text.len();
-    }
-    let padding = text.bytes().rev().take_while(|b| *b == b'=').count();
-    (text.len() / 4 * 3).saturating_sub(padding)
-}
-
-fn validate_config_map(object: &Value) -> Vec<FieldError> {
+fn validate_config_map(config_map: &Value) -> Vec<FieldError> {
     let mut errors = ErrorList::default();
-    let mut total = 0;
-    for (field, encoded) in [("data", false), ("binaryData", true)] {
-        for (key, value) in entries(object, field) {
-            let path = FieldPath::new(field).key(key);
-            errors.add_invalid(&path, key, names::config_key(key));
-            if !encoded && object.get("binaryData").and_then(|b| b.get(key)).is_some() {
-                errors.add(FieldError::invalid(path, key.as_str(), "duplicate of key present in binaryData"));
-            }
-            total += data_size(value, encoded);
+    let mut total_bytes = 0;
+
+    for (key, value) in entries(config_map, "data") {
+        errors.add_invalid(&DATA.key(key), key, names::config_key(key));
+        if config_map["binaryData"].get(key).is_some() {
+            errors.invalid(&DATA.key(key), key, "duplicate of key present in binaryData");
         }
+        total_bytes += value.as_str().map_or(0, str::len);
     }
-    if total > MAX_DATA_BYTES {
+    for (key, value) in entries(config_map, "binaryData") {
+        errors.add_invalid(&FieldPath::new("binaryData").key(key), key, names::config_key(key));
+        total_bytes += decoded_size(value);
+    }
+
+    // The limit covers both fields, so the error names neither.
+    if total_bytes > MAX_DATA_BYTES {
         errors.add(FieldError::too_long("[]", MAX_DATA_BYTES));
     }
     errors.0
@@ -84,72 +81,95 @@ fn validate_config_map(object: &Value) -> Vec<FieldError> {
 
 /// Validates that an immutable ConfigMap or Secret keeps its data and its `immutable` flag.
 fn validate_immutable_data(new: &Value, old: &Value) -> Vec<FieldError> {
-    let fields = ["immutable", "data", "binaryData"].into_iter();
-    let changed = fields.filter(|field| is_true(old, "immutable") && new[*field] != old[*field]);
-    changed.map(|field| FieldError::forbidden(field, "field is immutable when `immutable` is set")).collect()
+    if !is_true(old, "immutable") {
+        return Vec::new();
+    }
+    ["immutable", "data", "binaryData"]
+        .into_iter()
+        .filter(|field| new[*field] != old[*field])
+        .map(|field| FieldError::forbidden(field, "field is immutable when `immutable` is set"))
+        .collect()
 }
 
-/// The Secret types with their required keys.
-const REQUIRED_SECRET_KEYS: &[(&str, &[&str])] = &[
-    ("kubernetes.io/dockercfg", &[".dockercfg"]),
-    ("kubernetes.io/dockerconfigjson", &[".dockerconfigjson"]),
-    ("kubernetes.io/ssh-auth", &["ssh-privatekey"]),
-    ("kubernetes.io/tls", &["tls.crt", "tls.key"]),
-];
-
-fn validate_secret(object: &Value) -> Vec<FieldError> {
+fn validate_secret(secret: &Value) -> Vec<FieldError> {
     let mut errors = ErrorList::default();
-    let mut total = 0;
-    for (key, value) in entries(object, "data") {
-        errors.add_invalid(&FieldPath::new("data").key(key), key, names::config_key(key));
-        total += data_size(value, true);
+
+    let mut total_bytes = 0;
+    for (key, value) in entries(secret, "data") {
+        errors.add_invalid(&DATA.key(key), key, names::config_key(key));
+        total_bytes += decoded_size(value);
     }
-    if total > MAX_DATA_BYTES {
+    if total_bytes > MAX_DATA_BYTES {
         errors.add(FieldError::too_long("data", MAX_DATA_BYTES));
     }
-    let empty = Map::new();
-    let data = object.get("data").and_then(Value::as_object).unwrap_or(&empty);
-    let ty = text(object, "type");
-    for key in REQUIRED_SECRET_KEYS.iter().filter(|(t, _)| *t == ty).flat_map(|(_, keys)| *keys) {
-        if data.get(*key).is_none_or(|value| *key == "ssh-privatekey" && value == "") {
-            errors.add(FieldError::required(format!("data[{key}]"), ""));
-        }
-    }
-    for key in [".dockercfg", ".dockerconfigjson"] {
-        let needed = REQUIRED_SECRET_KEYS.iter().any(|(t, keys)| *t == ty && keys.contains(&key));
-        let value = data.get(key).and_then(Value::as_str).filter(|_| needed);
-        if let Some(detail) = value.and_then(json_object_error) {
-            let shown = "<secret contents redacted>";
-            errors.add(FieldError::invalid(format!("data[{key}]"), shown, detail));
-        }
-    }
-    if ty == "kubernetes.io/basic-auth" && !data.contains_key("username") && !data.contains_key("password") {
-        errors.add(FieldError::required("data[username]", ""));
-        errors.add(FieldError::required("data[password]", ""));
-    }
-    let account = "kubernetes.io/service-account.name";
-    let account_name = object.at("/metadata/annotations").map_or("", |a| text(a, account));
-    if ty == "kubernetes.io/service-account-token" && account_name.is_empty() {
-        errors.add(FieldError::required(format!("metadata.annotations[{account}]"), ""));
-    }
+
+    validate_secret_type(&mut errors, secret);
     errors.0
 }
 
-/// Returns the error if base64 text is not a JSON object. Errors at the start of the input use Go's wording.
-fn json_object_error(encoded: &str) -> Option<String> {
-    let bytes = STANDARD.decode(encoded).ok()?;
-    let error = serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(&bytes).err()?;
-    let text = String::from_utf8_lossy(&bytes);
+/// Validates that a Secret of a built-in type has the keys or annotations that the type needs.
+fn validate_secret_type(errors: &mut ErrorList, secret: &Value) {
+    let data = &secret["data"];
+    match text(secret, "type") {
+        "kubernetes.io/dockercfg" => validate_docker_config(errors, data, ".dockercfg"),
+        "kubernetes.io/dockerconfigjson" => validate_docker_config(errors, data, ".dockerconfigjson"),
+        "kubernetes.io/tls" => {
+            require_key(errors, data, "tls.crt");
+            require_key(errors, data, "tls.key");
+        }
+        "kubernetes.io/ssh-auth" if data.get("ssh-privatekey").is_none_or(|key| key == "") => {
+            errors.add(FieldError::required("data[ssh-privatekey]", ""));
+        }
+        "kubernetes.io/basic-auth" if data.get("username").is_none() && data.get("password").is_none() => {
+            errors.add(FieldError::required("data[username]", ""));
+            errors.add(FieldError::required("data[password]", ""));
+        }
+        "kubernetes.io/service-account-token" if service_account_name(secret).is_empty() => {
+            errors
+                .add(FieldError::required(format!("metadata.annotations[{SERVICE_ACCOUNT_ANNOTATION}]"), ""));
+        }
+        _ => {}
+    }
+}
+
+fn service_account_name(secret: &Value) -> &str {
+    text(&secret["metadata"]["annotations"], SERVICE_ACCOUNT_ANNOTATION)
+}
+
+fn require_key(errors: &mut ErrorList, data: &Value, key: &str) {
+    if data.get(key).is_none() {
+        errors.add(FieldError::required(DATA.key(key), ""));
+    }
+}
+
+fn validate_docker_config(errors: &mut ErrorList, data: &Value, key: &str) {
+    require_key(errors, data, key);
+    if let Some(encoded) = data[key].as_str()
+        && let Ok(bytes) = STANDARD.decode(encoded)
+        && let Some(detail) = json_object_error(&bytes)
+    {
+        errors.add(FieldError::invalid(DATA.key(key), "<secret contents redacted>", detail));
+    }
+}
+
+/// Returns the error message if `bytes` is not a JSON object. Errors at the start of the input use Go's wording.
+fn json_object_error(bytes: &[u8]) -> Option<String> {
+    let error = serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(bytes).err()?;
+
+    let text = String::from_utf8_lossy(bytes);
     let text = text.trim_start();
-    let Some(first) = text.chars().next() else { return Some("unexpected end of JSON input".to_owned()) };
-    let literal = ["null", "true", "false"].into_iter().find(|literal| literal.starts_with(first));
-    let Some(literal) = literal else {
-        let begins = matches!(first, '{' | '[' | '"' | '-' | '0'..='9');
-        let beginning = format!("invalid character '{first}' looking for beginning of value");
-        return Some(if begins { error.to_string() } else { beginning });
-    };
-    let differs = text.chars().zip(literal.chars()).find(|(found, expected)| found != expected);
-    differs.map(|(found, expected)| {
-        format!("invalid character '{found}' in literal {literal} (expecting '{expected}')")
-    })
+    match text.chars().next() {
+        None => Some("unexpected end of JSON input".to_owned()),
+        Some('n') => literal_error(text, "null"),
+        Some('t') => literal_error(text, "true"),
+        Some('f') => literal_error(text, "false"),
+        Some('{' | '[' | '"' | '-' | '0'..='9') => Some(error.to_string()),
+        Some(first) => Some(format!("invalid character '{first}' looking for beginning of value")),
+    }
+}
+
+/// Returns Go's error message for the first character in which `text` differs from a JSON literal.
+fn literal_error(text: &str, literal: &str) -> Option<String> {
+    let (found, expected) = text.chars().zip(literal.chars()).find(|(found, expected)| found != expected)?;
+    Some(format!("invalid character '{found}' in literal {literal} (expecting '{expected}')"))
 }

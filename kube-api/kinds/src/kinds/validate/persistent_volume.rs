@@ -8,8 +8,8 @@ use super::check::FieldConstraint::{
     ForbidChange, Forbidden, Format, Immutable, Include, OneOfIfSet, ReportAs, Required, Update, When, With,
 };
 use super::{
-    ErrorList, FieldConstraint, FieldPath, FieldRule, JsonLookupExt, affinity, names, pvc, text,
-    volume_source,
+    ErrorList, FieldConstraint, FieldPath, FieldRule, JsonLookupExt, affinity, entries, names,
+    parse_quantity, pvc, text, volume_source,
 };
 
 pub(super) const PERSISTENT_VOLUME: &[FieldRule] = &[
@@ -51,7 +51,7 @@ const ONLY_FILESYSTEM: FieldConstraint =
     Forbidden("may not specify volumeMode other than Filesystem in the context of inline volumes");
 
 pub(super) fn validate_quantity(errors: &mut ErrorList, size: &Value, path: &FieldPath<'_>) {
-    let bytes = pvc::parse_quantity(Some(size)).map_or(0, Quantity::value);
+    let bytes = parse_quantity(size).map_or(0, Quantity::value);
     errors.ensure(path, bytes, bytes >= 0, "must be a valid resource quantity");
 }
 
@@ -68,9 +68,9 @@ fn validate_capacity(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>)
         let value = spec.get("capacity").cloned().unwrap_or_default();
         errors.add(FieldError::not_supported(path, value, &["storage"]));
     }
-    for (name, size) in given.into_iter().flatten() {
+    for (name, size) in entries(spec, "capacity") {
         validate_quantity(errors, size, &path.key(name));
-        pvc::validate_positive_quantity(errors, Some(size), &path.key(name));
+        pvc::validate_positive_quantity(errors, size, &path.key(name));
     }
 }
 
@@ -100,19 +100,22 @@ fn validate_attributes_class(errors: &mut ErrorList, spec: &Value, path: &FieldP
 
 /// Validates a PV's volume source, and the node affinity and reclaim policy that the source allows.
 fn validate_source(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
-    let affinity = spec.get("nodeAffinity").is_some();
     volume_source::validate_persistent_volume_source(errors, spec, path);
-    if spec.get("local").is_some() && !affinity {
+    if spec.get("local").is_some() && spec.get("nodeAffinity").is_none() {
         let detail = "Local volume requires node affinity";
         errors.add(FieldError::required(path.child("nodeAffinity"), detail));
     }
-    let root = spec.at("/hostPath/path").and_then(Value::as_str);
-    let root = root
-        .is_some_and(|path| path.starts_with('/') && path.split('/').all(|part| matches!(part, "" | ".")));
-    if root && text(spec, "persistentVolumeReclaimPolicy") == "Recycle" {
+
+    // Recycling deletes a volume's files, which here would be all files of the node.
+    let host_path = spec.at("/hostPath/path").and_then(Value::as_str);
+    if host_path.is_some_and(is_root_directory) && text(spec, "persistentVolumeReclaimPolicy") == "Recycle" {
         let detail = "may not be 'recycle' for a hostPath mount of '/'";
         errors.add(FieldError::forbidden(path.child("persistentVolumeReclaimPolicy"), detail));
     }
+}
+
+fn is_root_directory(path: &str) -> bool {
+    path.starts_with('/') && path.split('/').all(|part| matches!(part, "" | "."))
 }
 
 /// The fields of a PV spec that are not part of its volume source.
@@ -131,43 +134,48 @@ const NON_SOURCE_FIELDS: [&str; 9] = [
 /// Validates that an update does not change a PV's volume source.
 fn validate_source_unchanged(new: &Value, old: &Value) -> Vec<FieldError> {
     let mut errors = ErrorList::default();
-    let source = |spec: &Value| {
-        let spec = spec.as_object().into_iter().flatten();
-        let source = spec.filter(|(field, _)| !NON_SOURCE_FIELDS.contains(&field.as_str()));
-        source.map(|(field, value)| (field.clone(), value.clone())).collect::<serde_json::Map<_, _>>()
-    };
-    let mut new_value = source(new);
-    let old_value = source(old);
+    let mut new_source = source_fields(new);
+    let old_source = source_fields(old);
+
     // `controllerExpandSecretRef` may be added after creation.
     let secret = "controllerExpandSecretRef";
-    if old_value.get("csi").is_some_and(|csi| csi.get(secret).is_none())
-        && let Some(Value::Object(csi)) = new_value.get_mut("csi")
+    if old_source.get("csi").is_some_and(|csi| csi.get(secret).is_none())
+        && let Some(Value::Object(csi)) = new_source.get_mut("csi")
     {
         csi.remove(secret);
     }
-    if new_value != old_value {
+
+    if new_source != old_source {
         let detail = "spec.persistentvolumesource is immutable after creation\n";
         errors.add(FieldError::forbidden("spec.persistentvolumesource", detail));
     }
     errors.0
 }
 
+/// Returns a copy of the fields of a PV spec that make up its volume source.
+fn source_fields(spec: &Value) -> serde_json::Map<String, Value> {
+    let fields = spec.as_object().into_iter().flatten();
+    fields
+        .filter(|(field, _)| !NON_SOURCE_FIELDS.contains(&field.as_str()))
+        .map(|(field, value)| (field.clone(), value.clone()))
+        .collect()
+}
+
 /// Validates that a PV's `nodeAffinity` is immutable once set, except for replacing beta labels with their GA
 /// names.
-fn validate_node_affinity_update(new_value: &Value, old_value: &Value) -> Vec<FieldError> {
-    let renamed = |affinity: &Value| {
-        affinity
-            .to_string()
-            .replace("\"failure-domain.beta.kubernetes.io/", "\"topology.kubernetes.io/")
-            .replace("\"beta.kubernetes.io/instance-type", "\"node.kubernetes.io/instance-type")
-            .replace("\"beta.kubernetes.io/", "\"kubernetes.io/")
-    };
-    if old_value.is_null() || new_value == old_value || renamed(new_value) == renamed(old_value) {
+fn validate_node_affinity_update(new: &Value, old: &Value) -> Vec<FieldError> {
+    if old.is_null() || new == old || with_ga_labels(new) == with_ga_labels(old) {
         return Vec::new();
     }
-    vec![FieldError::invalid(
-        "nodeAffinity",
-        new_value.clone(),
-        "field is immutable, except for updating from beta label to GA",
-    )]
+    let detail = "field is immutable, except for updating from beta label to GA";
+    vec![FieldError::invalid("nodeAffinity", new.clone(), detail)]
+}
+
+/// Returns a node affinity as JSON text in which beta labels have their GA names.
+fn with_ga_labels(affinity: &Value) -> String {
+    affinity
+        .to_string()
+        .replace("\"failure-domain.beta.kubernetes.io/", "\"topology.kubernetes.io/")
+        .replace("\"beta.kubernetes.io/instance-type", "\"node.kubernetes.io/instance-type")
+        .replace("\"beta.kubernetes.io/", "\"kubernetes.io/")
 }

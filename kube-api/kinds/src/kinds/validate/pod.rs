@@ -127,19 +127,18 @@ pub(super) fn validate_pod_template(
     path: &FieldPath<'_>,
     claims: &[Value],
 ) {
-    let at = |pointer: &str| template.at(pointer);
-    errors.0.extend(metadata::validate_labels(at("/metadata/labels"), &path.child("labels")));
-    errors.0.extend(metadata::validate_annotations(at("/metadata/annotations"), &path.child("annotations")));
+    let labels = template.at("/metadata/labels");
+    let annotations = template.at("/metadata/annotations");
+    errors.0.extend(metadata::validate_labels(labels, &path.child("labels")));
+    errors.0.extend(metadata::validate_annotations(annotations, &path.child("annotations")));
     validate_pod_annotations(errors, template, &path.child("annotations"));
+
+    let context = PodSpecValidationContext { is_pod: false, claims };
     match template.field("spec") {
-        Some(spec) => validate_pod_spec(
-            errors,
-            spec,
-            &path.child("spec"),
-            &PodSpecValidationContext { is_pod: false, claims },
-        ),
+        Some(spec) => validate_pod_spec(errors, spec, &path.child("spec"), &context),
         None => errors.add(FieldError::required(path.child("spec.containers"), "")),
     }
+
     validate_annotations_match_fields(errors, template, path);
     if has(&template["spec"], "ephemeralContainers") {
         let detail = "ephemeral containers not allowed in pod template";
@@ -161,28 +160,23 @@ fn validate_pod_spec(
     path: &FieldPath<'_>,
     context: &PodSpecValidationContext<'_>,
 ) {
+    // Volumes and resource claims come first, because containers refer to them by name.
     let mut volumes = validate_volumes(errors, spec, path);
     volumes.extend(context.claims.iter().map(|claim| (text(claim, "name"), claim)));
+    let claims = validate_resource_claims(errors, spec, path);
+
     let pod = ContainerValidationContext {
         volumes,
-        claims: validate_resource_claims(errors, spec, path),
+        claims,
         grace_period: number(spec, "terminationGracePeriodSeconds"),
         host_users: spec.field("hostUsers") != Some(&Value::Bool(false)),
         is_pod: context.is_pod,
         restart_policy: text(spec, "restartPolicy"),
     };
     validate_containers(errors, spec, path, &pod);
-    if spec.at("/os/name").is_some_and(|name| name == "windows") && spec.field("resources").is_some() {
-        errors.add(FieldError::forbidden(path.child("resources"), "may not be set for a windows pod"));
-    } else if let Some(resources) = spec.field("resources") {
-        validate_resource_requirements(
-            errors,
-            resources,
-            &path.child("resources"),
-            &ResourceRequirementsLevel::Pod,
-        );
-        validate_pod_resource_consistency(errors, spec, &path.child("resources"));
-    }
+
+    // Clients see the errors in the order of these calls, so they are not grouped by topic.
+    validate_pod_resources(errors, spec, &path.child("resources"));
     pod_spec::validate_host_network_ports(errors, spec, path, context.is_pod);
     POLICIES.apply(errors, spec, path);
     errors.0.extend(metadata::validate_labels(spec.field("nodeSelector"), &path.child("nodeSelector")));
@@ -215,19 +209,39 @@ fn validate_resource_claims<'v>(
                 errors.add(FieldError::duplicate(path.child("name"), name));
             }
         }
-        let sources = ["resourceClaimName", "resourceClaimTemplateName"];
-        let detail = match sources.iter().filter(|source| claim.get(**source).is_some()).count() {
-            0 => "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`",
-            1 => "",
-            _ => "at most one of `resourceClaimName` or `resourceClaimTemplateName` may be specified",
-        };
-        if !detail.is_empty() {
-            let fields = ["name", sources[0], sources[1]];
-            errors.add(invalid_struct(path, &fields, claim, detail));
-        }
-        for source in sources.into_iter().filter(|source| claim.field(source).is_some()) {
-            errors.check_format(&path, source, text(claim, source), names::dns1123_subdomain);
-        }
+        validate_resource_claim_source(errors, claim, &path);
     }
     seen
+}
+
+/// Validates that a pod's resource claim names either a ResourceClaim or a template.
+fn validate_resource_claim_source(errors: &mut ErrorList, claim: &Value, path: &FieldPath<'_>) {
+    const FIELDS: [&str; 3] = ["name", "resourceClaimName", "resourceClaimTemplateName"];
+
+    let has_claim = claim.field("resourceClaimName").is_some();
+    let has_template = claim.field("resourceClaimTemplateName").is_some();
+    if has_claim && has_template {
+        let detail = "at most one of `resourceClaimName` or `resourceClaimTemplateName` may be specified";
+        errors.add(invalid_struct(path, &FIELDS, claim, detail));
+    } else if !has_claim && !has_template {
+        let detail = "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`";
+        errors.add(invalid_struct(path, &FIELDS, claim, detail));
+    }
+
+    for key in ["resourceClaimName", "resourceClaimTemplateName"] {
+        if claim.field(key).is_some() {
+            errors.check_format(path, key, text(claim, key), names::dns1123_subdomain);
+        }
+    }
+}
+
+/// Validates a spec's pod-level `resources`, which are at `path`.
+fn validate_pod_resources(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
+    let Some(resources) = spec.field("resources") else { return };
+    if spec["os"]["name"] == "windows" {
+        errors.add(FieldError::forbidden(path, "may not be set for a windows pod"));
+        return;
+    }
+    validate_resource_requirements(errors, resources, path, &ResourceRequirementsLevel::Pod);
+    validate_pod_resource_consistency(errors, spec, path);
 }

@@ -26,14 +26,16 @@ pub(super) fn validate_host_ports(errors: &mut ErrorList, containers: &[Value], 
     let mut taken = BTreeSet::new();
     for (container_index, container) in containers.iter().enumerate() {
         for (port_index, port) in items(container, "ports").iter().enumerate() {
-            let Some(host) = number(port, "hostPort").filter(|p| *p != 0) else { continue };
-            let key = (text(port, "protocol"), text(port, "hostIP"), host);
-            if !taken.insert(key) {
-                let key = format!("{}/{}/{host}", key.0, key.1);
-                errors.add(FieldError::duplicate(
-                    format!("{path}[{container_index}].ports[{port_index}].hostPort"),
-                    key,
-                ));
+            let host_port = number(port, "hostPort").unwrap_or_default();
+            if host_port == 0 {
+                continue;
+            }
+
+            let protocol = text(port, "protocol");
+            let host_ip = text(port, "hostIP");
+            if !taken.insert((protocol, host_ip, host_port)) {
+                let path = format!("{path}[{container_index}].ports[{port_index}].hostPort");
+                errors.add(FieldError::duplicate(path, format!("{protocol}/{host_ip}/{host_port}")));
             }
         }
     }
@@ -108,9 +110,10 @@ pub(super) fn validate_tolerations(errors: &mut ErrorList, spec: &Value, path: &
 }
 
 pub(super) fn validate_dns_config(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
-    const LIST_LIMITS: [(&str, usize, &str); 2] =
-        [("nameservers", 3, "nameservers"), ("searches", 32, "search paths")];
+    const MAX_NAMESERVERS: usize = 3;
+    const MAX_SEARCH_PATHS: usize = 32;
     const MAX_SEARCH_LIST_CHARS: usize = 2048;
+
     let is_policy_none = text(spec, "dnsPolicy") == "None";
     let Some(config) = spec.field("dnsConfig") else {
         if is_policy_none {
@@ -120,18 +123,26 @@ pub(super) fn validate_dns_config(errors: &mut ErrorList, spec: &Value, path: &F
         return;
     };
     let path = path.child("dnsConfig");
-    if is_policy_none && items(config, "nameservers").is_empty() {
+
+    let nameservers = items(config, "nameservers");
+    if is_policy_none && nameservers.is_empty() {
         let detail = "must provide at least one DNS nameserver when `dnsPolicy` is None";
-        return errors.add(FieldError::required(path.child("nameservers"), detail));
+        errors.add(FieldError::required(path.child("nameservers"), detail));
+        return;
     }
-    for (list, max, description) in LIST_LIMITS {
-        if items(config, list).len() > max {
-            let detail = format!("must not have more than {max} {description}");
-            errors.add(FieldError::invalid(path.child(list), config[list].clone(), detail));
-        }
+    if nameservers.len() > MAX_NAMESERVERS {
+        let detail = format!("must not have more than {MAX_NAMESERVERS} nameservers");
+        errors.invalid(&path.child("nameservers"), nameservers, &detail);
     }
-    let length: usize = items(config, "searches").iter().map(|s| s.as_str().map_or(0, str::len) + 1).sum();
-    if length > MAX_SEARCH_LIST_CHARS + 1 {
+
+    let searches = items(config, "searches");
+    if searches.len() > MAX_SEARCH_PATHS {
+        let detail = format!("must not have more than {MAX_SEARCH_PATHS} search paths");
+        errors.invalid(&path.child("searches"), searches, &detail);
+    }
+    let domain_chars: usize = searches.iter().filter_map(Value::as_str).map(str::len).sum();
+    let spaces = searches.len().saturating_sub(1);
+    if domain_chars + spaces > MAX_SEARCH_LIST_CHARS {
         let detail = format!(
             "must not have more than {MAX_SEARCH_LIST_CHARS} characters (including spaces) in the search list"
         );

@@ -87,29 +87,37 @@ fn validate_claim_statuses(errors: &mut ErrorList, pod: &Value, path: &FieldPath
 fn validate_request_mappings(errors: &mut ErrorList, pod: &Value, path: &FieldPath<'_>) {
     let status = &pod["status"]["extendedResourceClaimStatus"];
     let path = path.child("status.extendedResourceClaimStatus");
-    let containers = || items(&pod["spec"], "initContainers").iter().chain(items(&pod["spec"], "containers"));
+
     let mut seen = BTreeSet::new();
     for (path, mapping) in each(status, &path, "requestMappings") {
-        let id @ [name, resource, request] =
-            ["containerName", "resourceName", "requestName"].map(|key| text(mapping, key));
-        if let Some(container) = containers().find(|container| container["name"] == name) {
-            let detail = "must match the extended resource name of an entry in \
-                spec.initContainers.resources.requests or spec.containers.resources.requests";
-            errors.ensure(
-                &path.child("resourceName"),
-                resource,
-                has(&container["resources"]["requests"], resource),
-                detail,
-            );
-        } else {
-            let detail =
-                "must match the name of an entry in spec.initContainers.name or spec.containers.name";
-            errors.add(FieldError::invalid(path.child("containerName"), name, detail));
+        let name = text(mapping, "containerName");
+        let resource = text(mapping, "resourceName");
+        let request = text(mapping, "requestName");
+
+        match find_container(&pod["spec"], name) {
+            Some(container) if has(&container["resources"]["requests"], resource) => {}
+            Some(_) => {
+                let detail = "must match the extended resource name of an entry in \
+                    spec.initContainers.resources.requests or spec.containers.resources.requests";
+                errors.invalid(&path.child("resourceName"), resource, detail);
+            }
+            None => {
+                let detail =
+                    "must match the name of an entry in spec.initContainers.name or spec.containers.name";
+                errors.invalid(&path.child("containerName"), name, detail);
+            }
         }
-        if !seen.insert(id) {
+
+        if !seen.insert([name, resource, request]) {
             errors.add(FieldError::duplicate(path.child("requestName"), request));
         }
     }
+}
+
+/// Looks up an init container or a regular container by name.
+fn find_container<'v>(spec: &'v Value, name: &str) -> Option<&'v Value> {
+    let mut containers = items(spec, "initContainers").iter().chain(items(spec, "containers"));
+    containers.find(|container| container["name"] == name)
 }
 
 fn validate_host_ips(errors: &mut ErrorList, status: &Value, path: &FieldPath<'_>) {

@@ -19,14 +19,16 @@ pub(super) fn pod_update(new: &Value, old: &Value) -> Vec<FieldError> {
     if new_spec == old_spec {
         return Vec::new();
     }
+
+    // Containers are compared by position below, which makes sense only for lists of the same length.
     for key in ["containers", "initContainers"] {
-        let count = |spec: &Value| spec.get(key).and_then(Value::as_array).map_or(0, Vec::len);
-        if count(new_spec) != count(old_spec) {
+        if items(new_spec, key).len() != items(old_spec, key).len() {
             let detail = "pod updates may not add or remove containers";
             errors.add(FieldError::forbidden(format!("spec.{key}"), detail));
             return errors.0;
         }
     }
+
     validate_deadline_update(&mut errors, new_spec, old_spec);
     validate_tolerations_update(&mut errors, new_spec, old_spec);
     validate_scheduling_gates_update(&mut errors, new_spec, old_spec);
@@ -45,10 +47,14 @@ pub(super) fn pod_update(new: &Value, old: &Value) -> Vec<FieldError> {
 
 /// Adds a line for the old and for the new value of each field that differs. A list of another length is one field.
 fn push_diff(lines: &mut Vec<String>, path: &str, old: &Value, new: &Value) {
+    if old == new || lines.len() >= MAX_DIFF_LINES {
+        return;
+    }
+
     match (old, new) {
-        _ if old == new || lines.len() >= MAX_DIFF_LINES => {}
         (Value::Object(old_fields), Value::Object(new_fields)) => {
-            for key in BTreeSet::from_iter(old_fields.keys().chain(new_fields.keys())) {
+            let keys: BTreeSet<_> = old_fields.keys().chain(new_fields.keys()).collect();
+            for key in keys {
                 push_diff(lines, &format!("{path}.{key}"), &old[key], &new[key]);
             }
         }
@@ -58,13 +64,17 @@ fn push_diff(lines: &mut Vec<String>, path: &str, old: &Value, new: &Value) {
             }
         }
         _ => {
-            let sides = [('-', old), ('+', new)].into_iter().filter(|(_, value)| !value.is_null());
-            lines.extend(
-                sides.map(|(sign, value)| {
-                    format!("{sign} {path}: {:.MAX_VALUE_LENGTH$}\n", value.to_string())
-                }),
-            );
+            push_diff_line(lines, '-', path, old);
+            push_diff_line(lines, '+', path, new);
         }
+    }
+}
+
+fn push_diff_line(lines: &mut Vec<String>, sign: char, path: &str, value: &Value) {
+    if !value.is_null() {
+        // `Value`'s `Display` ignores the precision, so truncating needs a string.
+        let json = value.to_string();
+        lines.push(format!("{sign} {path}: {json:.MAX_VALUE_LENGTH$}\n"));
     }
 }
 
@@ -84,8 +94,8 @@ fn validate_deadline_update(errors: &mut ErrorList, new_spec: &Value, old_spec: 
 }
 
 fn validate_tolerations_update(errors: &mut ErrorList, new_spec: &Value, old_spec: &Value) {
-    let new_spec: BTreeSet<_> = items(new_spec, "tolerations").iter().map(toleration_identity).collect();
-    if items(old_spec, "tolerations").iter().any(|old| !new_spec.contains(&toleration_identity(old))) {
+    let kept: BTreeSet<_> = items(new_spec, "tolerations").iter().map(toleration_identity).collect();
+    if items(old_spec, "tolerations").iter().any(|old| !kept.contains(&toleration_identity(old))) {
         let detail = "existing toleration can not be modified except its tolerationSeconds";
         errors.add(FieldError::forbidden("spec.tolerations", detail));
     }

@@ -3,7 +3,11 @@
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::{ErrorList, FieldPath, JsonLookupExt, each, formats, number, text};
+use super::{ErrorList, FieldPath, JsonLookupExt, formats, items, number, text};
+
+const GRACE_PERIOD: &str = "terminationGracePeriodSeconds";
+const NON_NEGATIVE_PROBE_FIELDS: [&str; 5] =
+    ["initialDelaySeconds", "timeoutSeconds", "periodSeconds", "successThreshold", "failureThreshold"];
 
 /// Validates the lifecycle hooks and probes of a long-running container. `grace` is the pod's termination
 /// grace period in seconds.
@@ -14,37 +18,49 @@ pub(super) fn validate_hooks_and_probes(
     grace: Option<i64>,
 ) {
     for key in ["postStart", "preStop"] {
-        if let Some(value) = container["lifecycle"].field(key) {
-            validate_handler(errors, value, &path.child("lifecycle").child(key), grace);
+        if let Some(hook) = container["lifecycle"].field(key) {
+            validate_handler(errors, hook, &path.child("lifecycle").child(key), grace);
         }
     }
-    for key in ["livenessProbe", "readinessProbe", "startupProbe"] {
-        if let Some(value) = container.field(key) {
-            validate_probe(errors, value, &path.child(key), key == "readinessProbe");
-        }
+
+    if let Some(probe) = container.field("livenessProbe") {
+        validate_liveness_or_startup_probe(errors, probe, &path.child("livenessProbe"));
+    }
+    if let Some(probe) = container.field("readinessProbe") {
+        validate_readiness_probe(errors, probe, &path.child("readinessProbe"));
+    }
+    if let Some(probe) = container.field("startupProbe") {
+        validate_liveness_or_startup_probe(errors, probe, &path.child("startupProbe"));
     }
 }
 
-fn validate_probe(errors: &mut ErrorList, probe: &Value, path: &FieldPath<'_>, readiness: bool) {
-    validate_handler(errors, probe, path, None);
-    for key in
-        ["initialDelaySeconds", "timeoutSeconds", "periodSeconds", "successThreshold", "failureThreshold"]
+fn validate_liveness_or_startup_probe(errors: &mut ErrorList, probe: &Value, path: &FieldPath<'_>) {
+    validate_probe(errors, probe, path);
+    if let Some(threshold) = number(probe, "successThreshold")
+        && threshold != 1
     {
+        errors.invalid(&path.child("successThreshold"), threshold, "must be 1");
+    }
+}
+
+fn validate_readiness_probe(errors: &mut ErrorList, probe: &Value, path: &FieldPath<'_>) {
+    validate_probe(errors, probe, path);
+    // A failed readiness probe does not stop the container, so it has no use for a grace period.
+    if let Some(seconds) = number(probe, GRACE_PERIOD) {
+        errors.invalid(&path.child(GRACE_PERIOD), seconds, "must not be set for readinessProbes");
+    }
+}
+
+/// Validates the fields that all types of probe share.
+fn validate_probe(errors: &mut ErrorList, probe: &Value, path: &FieldPath<'_>) {
+    validate_handler(errors, probe, path, None);
+    for key in NON_NEGATIVE_PROBE_FIELDS {
         errors.nonnegative(probe, path, key);
     }
-    let grace = "terminationGracePeriodSeconds";
-    let mut reject =
-        |key: &str, n: i64, detail: &str| errors.add(FieldError::invalid(path.child(key), n, detail));
-    if let Some(seconds) = number(probe, grace) {
-        if seconds <= 0 {
-            reject(grace, seconds, "must be greater than 0");
-        }
-        if readiness {
-            reject(grace, seconds, "must not be set for readinessProbes");
-        }
-    }
-    if let Some(n) = number(probe, "successThreshold").filter(|n| !readiness && *n != 1) {
-        reject("successThreshold", n, "must be 1");
+    if let Some(seconds) = number(probe, GRACE_PERIOD)
+        && seconds <= 0
+    {
+        errors.invalid(&path.child(GRACE_PERIOD), seconds, "must be greater than 0");
     }
 }
 
@@ -58,40 +74,38 @@ fn validate_handler(errors: &mut ErrorList, handler: &Value, path: &FieldPath<'_
             errors.add(FieldError::forbidden(path, "may not specify more than 1 handler type"));
             continue;
         }
+
         found = true;
         match key {
-            "exec" if action.field("command").and_then(Value::as_array).is_none_or(Vec::is_empty) => {
-                errors.add(FieldError::required(path.child("command"), ""));
-            }
-            "exec" => {}
+            "exec" => errors.require_items(action, &path, "command", ""),
+            "httpGet" => validate_http_get(errors, action, &path),
             "sleep" => validate_sleep_action(errors, action, &path, grace),
-            _ => {
-                if key == "httpGet" {
-                    errors.required(action, &path, "path");
-                }
-                errors.check_port_or_name(action.field("port").unwrap_or(&Value::Null), &path.child("port"));
-                if key == "httpGet" {
-                    validate_http_get(errors, action, &path);
-                }
-            }
+            _ => validate_port(errors, action, &path),
         }
     }
+
     if !found {
         errors.add(FieldError::required(path, "must specify a handler type"));
     }
 }
 
+fn validate_port(errors: &mut ErrorList, action: &Value, path: &FieldPath<'_>) {
+    errors.check_port_or_name(action.field("port").unwrap_or(&Value::Null), &path.child("port"));
+}
+
 fn validate_http_get(errors: &mut ErrorList, action: &Value, path: &FieldPath<'_>) {
+    errors.required(action, path, "path");
+    validate_port(errors, action, path);
     errors.one_of(action, path, "scheme", &["HTTP", "HTTPS"]);
-    for (_, header) in each(action, path, "httpHeaders") {
-        let name = text(header, "name");
-        errors.add_invalid(&path.child("httpHeaders"), name, formats::http_header(name));
+    for header in items(action, "httpHeaders") {
+        errors.check_format(path, "httpHeaders", text(header, "name"), formats::http_header);
     }
 }
 
 fn validate_sleep_action(errors: &mut ErrorList, action: &Value, path: &FieldPath<'_>, grace: Option<i64>) {
+    let Some(grace) = grace else { return };
     let seconds = number(action, "seconds").unwrap_or_default();
-    if let Some(grace) = grace.filter(|grace| !(0..=*grace).contains(&seconds)) {
+    if !(0..=grace).contains(&seconds) {
         let detail = format!("must be non-negative and less than terminationGracePeriodSeconds ({grace})");
         errors.add(FieldError::invalid(path, seconds, detail));
     }

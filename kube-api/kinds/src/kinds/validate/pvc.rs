@@ -10,12 +10,16 @@ use serde_json::{Map, Value, json};
 use super::check::FieldConstraint::{
     ForbidChange, Format, Immutable, Include, OneOfIfSet, ReportAs, Required, Update, When, With,
 };
+use super::pod_update::restore_field;
 use super::{
     CompiledFieldRules, ErrorList, FieldConstraint, FieldPath, FieldRule, JsonLookupExt, has, items,
-    label_selector, names, selector, text,
+    label_selector, names, parse_quantity, selector, text,
 };
 use crate::kinds::metadata;
 
+const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
+/// The JSON pointer to the requested size in a PVC spec.
+const STORAGE_REQUEST: &str = "/resources/requests/storage";
 const ACCESS_MODES: &[&str] = &["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"];
 pub(super) const VOLUME_MODES: &[&str] = &["Block", "Filesystem"];
 
@@ -82,30 +86,34 @@ fn validate_data_sources_match(errors: &mut ErrorList, spec: &Value, path: &Fiel
 }
 
 pub(super) fn validate_access_modes(errors: &mut ErrorList, modes: &Value, path: &FieldPath<'_>) {
-    let modes = || modes.as_array().into_iter().flatten().filter_map(Value::as_str);
-    for mode in modes().filter(|mode| !ACCESS_MODES.contains(mode)) {
-        errors.add(FieldError::not_supported(path, mode, ACCESS_MODES));
+    let Some(modes) = modes.as_array() else { return };
+
+    let mut has_single_pod_mode = false;
+    let mut has_other_mode = false;
+    for mode in modes.iter().filter_map(Value::as_str) {
+        if mode == "ReadWriteOncePod" {
+            has_single_pod_mode = true;
+        } else if ACCESS_MODES.contains(&mode) {
+            has_other_mode = true;
+        } else {
+            errors.add(FieldError::not_supported(path, mode, ACCESS_MODES));
+        }
     }
-    let is_single_pod = |mode: &str| mode == "ReadWriteOncePod";
-    if modes().any(is_single_pod) && modes().any(|mode| !is_single_pod(mode) && ACCESS_MODES.contains(&mode))
-    {
+
+    if has_single_pod_mode && has_other_mode {
         errors.add(FieldError::forbidden(path, "may not use ReadWriteOncePod with other access modes"));
     }
 }
 
-pub(super) fn parse_quantity(value: Option<&Value>) -> Option<Quantity> {
-    value?.as_str()?.parse().ok()
-}
-
 fn validate_storage_request(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
     let path = path.child("resources[storage]");
-    match spec.at("/resources/requests/storage") {
+    match spec.at(STORAGE_REQUEST) {
         None => errors.add(FieldError::required(path, "")),
-        size => validate_positive_quantity(errors, size, &path),
+        Some(size) => validate_positive_quantity(errors, size, &path),
     }
 }
 
-pub(super) fn validate_positive_quantity(errors: &mut ErrorList, size: Option<&Value>, path: &FieldPath<'_>) {
+pub(super) fn validate_positive_quantity(errors: &mut ErrorList, size: &Value, path: &FieldPath<'_>) {
     if let Some(size) = parse_quantity(size).filter(|size| size.nanos() <= 0) {
         errors.add(FieldError::invalid(path, size.to_string(), "must be greater than zero"));
     }
@@ -128,57 +136,87 @@ fn validate_data_source(errors: &mut ErrorList, source: &Value, path: &FieldPath
     }
 }
 
-const CLASS_ANNOTATION: &str = "/metadata/annotations/volume.beta.kubernetes.io~1storage-class";
-
 /// Validates a PVC update. The spec is immutable, except that `volumeName` can be set once and a bound claim
 /// can be resized.
 fn validate_claim_update(new: &Value, old: &Value) -> Vec<FieldError> {
     let mut errors = ErrorList::default();
-    let bound = new.at("/status/phase").is_some_and(|phase| phase == "Bound");
-    let spec = |object: &Value| object.get("spec").cloned().unwrap_or_else(|| json!({}));
-    let mut new_spec = spec(new);
-    let old_spec = spec(old);
-    let mut keep = |field: &str| match old_spec.get(field) {
-        Some(value) => new_spec[field] = value.clone(),
-        None => _ = new_spec.as_object_mut().and_then(|new_spec| new_spec.remove(field)),
-    };
-    if text(&old_spec, "volumeName").is_empty() {
-        keep("volumeName");
-    }
-    // `storageClassName` can be set once, and may be migrated from the beta annotation.
-    let annotated = old.at(CLASS_ANNOTATION);
-    let class = new.at("/spec/storageClassName");
-    let is_set = old_spec.get("storageClassName").is_none() && class.is_some();
-    if is_set && (annotated.is_none() || annotated == class) {
-        keep("storageClassName");
-    }
-    let [given, before] = [new, old].map(|claim| claim.at(CLASS_ANNOTATION).and_then(Value::as_str));
-    let has_moved = is_set && annotated == class && given.is_none();
-    if !has_moved && given.unwrap_or_default() != before.unwrap_or_default() {
-        let path = "metadata.annotations.volume.beta.kubernetes.io/storage-class";
-        errors.add(FieldError::invalid(path, given.unwrap_or_default(), "field is immutable"));
-    }
-    if bound {
-        keep("volumeAttributesClassName");
-        if let (Some(size), Some(before)) =
-            (new_spec.pointer_mut("/resources/requests/storage"), old_spec.at("/resources/requests/storage"))
-        {
-            *size = before.clone();
-        }
-    }
-    if new_spec != old_spec {
+    validate_class_annotation_update(&mut errors, new, old);
+
+    let empty = json!({});
+    let old_spec = old.get("spec").unwrap_or(&empty);
+    if mask_mutable_fields(new, old) != *old_spec {
         let detail = "spec is immutable after creation except resources.requests and volumeAttributesClassName \
             for bound claims\n";
         errors.add(FieldError::forbidden("spec", detail));
     }
-    let size = |object: &Value, pointer: &str| parse_quantity(object.at(pointer)).map_or(0, Quantity::nanos);
-    let request = "/spec/resources/requests/storage";
-    if size(new, request) < size(old, request) && size(new, request) <= size(old, "/status/capacity/storage")
-    {
+
+    // A request may shrink only while it stays above the size that the volume already has.
+    let new_request = quantity_at(&new["spec"], STORAGE_REQUEST);
+    let old_request = quantity_at(old_spec, STORAGE_REQUEST);
+    let capacity = quantity_at(old, "/status/capacity/storage");
+    if new_request < old_request && new_request <= capacity {
         let detail = "field can not be less than status.capacity";
         errors.add(FieldError::forbidden("spec.resources.requests.storage", detail));
     }
     errors.0
+}
+
+/// Returns the quantity at a JSON pointer, or zero if it is absent or malformed.
+fn quantity_at(object: &Value, pointer: &str) -> Quantity {
+    object.at(pointer).and_then(parse_quantity).unwrap_or(Quantity::from(0))
+}
+
+/// Returns the beta annotation that `storageClassName` replaces.
+fn class_annotation(claim: &Value) -> Option<&str> {
+    claim["metadata"]["annotations"][CLASS_ANNOTATION].as_str()
+}
+
+/// Returns the new `storageClassName`, if the old claim had none.
+fn added_class<'v>(new: &'v Value, old: &Value) -> Option<&'v str> {
+    if old["spec"].get("storageClassName").is_some() {
+        return None;
+    }
+    new["spec"]["storageClassName"].as_str()
+}
+
+/// Validates that the beta annotation is unchanged, unless the update moves its value to `storageClassName`.
+fn validate_class_annotation_update(errors: &mut ErrorList, new: &Value, old: &Value) {
+    let new_annotation = class_annotation(new);
+    let old_annotation = class_annotation(old);
+    let has_moved = new_annotation.is_none() && added_class(new, old) == old_annotation;
+
+    let new_class = new_annotation.unwrap_or_default();
+    if !has_moved && new_class != old_annotation.unwrap_or_default() {
+        let path = format!("metadata.annotations.{CLASS_ANNOTATION}");
+        errors.add(FieldError::invalid(path, new_class, "field is immutable"));
+    }
+}
+
+/// Returns the spec of the new claim with every mutable field reset to its old value.
+fn mask_mutable_fields(new: &Value, old: &Value) -> Value {
+    let mut masked = new.get("spec").cloned().unwrap_or_else(|| json!({}));
+    let old_spec = &old["spec"];
+
+    if text(old_spec, "volumeName").is_empty() {
+        restore_field(&mut masked, old_spec, "volumeName");
+    }
+
+    // `storageClassName` can be set once, and may be migrated from the beta annotation.
+    if let Some(class) = added_class(new, old)
+        && class_annotation(old).is_none_or(|annotated| annotated == class)
+    {
+        restore_field(&mut masked, old_spec, "storageClassName");
+    }
+
+    if new["status"]["phase"] == "Bound" {
+        restore_field(&mut masked, old_spec, "volumeAttributesClassName");
+        if let Some(request) = masked.pointer_mut(STORAGE_REQUEST)
+            && let Some(old_request) = old_spec.at(STORAGE_REQUEST)
+        {
+            *request = old_request.clone();
+        }
+    }
+    masked
 }
 
 /// Returns the pod volumes that a StatefulSet's `volumeClaimTemplates` become, one per name.

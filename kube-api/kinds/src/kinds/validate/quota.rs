@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::check::FieldConstraint::{Include, Update, With};
 use super::resources::{is_integer_resource, is_standard_quota_resource, validate_resource_name};
-use super::{ErrorList, FieldPath, FieldRule, JsonLookupExt, pvc, text};
+use super::{ErrorList, FieldPath, FieldRule, JsonLookupExt, entries, items, parse_quantity, strings, text};
 
 /// Quota resources that track pods: their count, and their containers' requests and limits.
 const POD_RESOURCES: [&str; 7] =
@@ -27,11 +27,10 @@ pub(super) const QUOTA: &[FieldRule] = &[
 pub(super) const STATUS: &[FieldRule] = &[("status.hard[]|used[]", With(validate_quota_entry))];
 
 fn validate_scopes_unchanged(new: &Value, old: &Value) -> Vec<FieldError> {
-    let scopes = |object: &Value| -> BTreeSet<String> {
-        let scopes = object.at("/spec/scopes").and_then(Value::as_array).into_iter().flatten();
-        scopes.filter_map(|scope| scope.as_str().map(str::to_owned)).collect()
-    };
-    if scopes(new) == scopes(old) {
+    // Scopes are a set, so reordering them is not a change.
+    let new_scopes: BTreeSet<_> = strings(&new["spec"], "scopes").collect();
+    let old_scopes: BTreeSet<_> = strings(&old["spec"], "scopes").collect();
+    if new_scopes == old_scopes {
         return Vec::new();
     }
     let value = new.at("/spec/scopes").cloned().unwrap_or_default();
@@ -57,7 +56,7 @@ pub(super) fn validate_resource_quantity(
     value: &Value,
     path: &FieldPath<'_>,
 ) {
-    let Some(amount) = pvc::parse_quantity(Some(value)) else { return };
+    let Some(amount) = parse_quantity(value) else { return };
     errors.ensure(path, value, amount.nanos() >= 0, "must be greater than or equal to 0");
     errors.ensure(path, value, !amount.is_fractional() || !is_integer_resource(name), "must be an integer");
 }
@@ -78,8 +77,7 @@ fn is_scope_valid_for_resource(scope: &str, resource: &str) -> bool {
 
 /// Counts the resources in `spec.hard` for which `scope` is not valid.
 fn count_unsupported_resources(spec: &Value, scope: &str) -> usize {
-    let names = spec.get("hard").and_then(Value::as_object).into_iter().flatten();
-    names
+    entries(spec, "hard")
         .filter(|(name, _)| is_standard_quota_resource(name) && !is_scope_valid_for_resource(scope, name))
         .count()
 }
@@ -94,7 +92,7 @@ fn validate_scope_conflicts(errors: &mut ErrorList, scopes: &[&str], path: &Fiel
 
 fn validate_scopes(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
     let value = spec.get("scopes").unwrap_or(&Value::Null);
-    let scopes: Vec<_> = value.as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+    let scopes: Vec<_> = strings(spec, "scopes").collect();
     for scope in &scopes {
         if !is_scope(scope) {
             errors.add(FieldError::invalid("spec.scopes", value.clone(), "unsupported scope"));
@@ -112,7 +110,7 @@ fn validate_scope_selector(errors: &mut ErrorList, spec: &Value, path: &FieldPat
     let Some(selector) = spec.get("scopeSelector") else { return };
     let path = &path.child("scopeSelector.matchExpressions");
     let mut scopes = Vec::new();
-    for expression in selector.get("matchExpressions").and_then(Value::as_array).into_iter().flatten() {
+    for expression in items(selector, "matchExpressions") {
         let scope = text(expression, "scopeName");
         if !is_scope(scope) {
             errors.add(FieldError::invalid(path.child("scopeName"), scope, "unsupported scope"));

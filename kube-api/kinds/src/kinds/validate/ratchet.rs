@@ -27,15 +27,15 @@ impl Kind {
         if self.rules.validate(new).is_empty() {
             return Vec::new();
         }
+
         // Default both objects first: the stored object may lack newer defaults.
-        let default_and_validate = |object: &Value| {
-            let mut object = object.clone();
-            self.default(&mut object);
-            let errors = self.rules.validate(&object);
-            (object, errors)
-        };
-        let (new, new_errors) = default_and_validate(new);
-        let (old, old_errors) = default_and_validate(old);
+        let mut new = new.clone();
+        let mut old = old.clone();
+        self.default(&mut new);
+        self.default(&mut old);
+
+        let new_errors = self.rules.validate(&new);
+        let old_errors = self.rules.validate(&old);
         let mut errors = subtract_existing_errors((&new, new_errors), (&old, old_errors));
         if self.level() >= Level::V1_37 {
             super::security::allow_existing_sys_admin(&mut errors, &old);
@@ -46,17 +46,27 @@ impl Kind {
 
 /// Removes from the new object's errors those that the old object had too.
 pub(in crate::kinds) fn subtract_existing_errors(
-    (new, mut found): (&Value, Vec<FieldError>),
-    (old, known): (&Value, Vec<FieldError>),
+    (new, new_errors): (&Value, Vec<FieldError>),
+    (old, old_errors): (&Value, Vec<FieldError>),
 ) -> Vec<FieldError> {
     let mut old_by_key: HashMap<_, Vec<FieldError>> = HashMap::new();
-    known.into_iter().for_each(|error| old_by_key.entry(error_key(&error)).or_default().push(error));
-    found.retain(|error| {
-        let Some(same_key) = old_by_key.get_mut(&error_key(error)) else { return true };
-        let known = same_key.iter().position(|known| is_value_unchanged(new, error, old, known));
-        known.map(|at| same_key.swap_remove(at)).is_none()
-    });
-    found
+    for error in old_errors {
+        old_by_key.entry(error_key(&error)).or_default().push(error);
+    }
+
+    let mut remaining = Vec::new();
+    for error in new_errors {
+        if let Some(candidates) = old_by_key.get_mut(&error_key(&error))
+            && let Some(index) =
+                candidates.iter().position(|known| is_value_unchanged(new, &error, old, known))
+        {
+            // Each old error excuses only one new error, so that an update cannot add copies of an invalid item.
+            candidates.swap_remove(index);
+        } else {
+            remaining.push(error);
+        }
+    }
+    remaining
 }
 
 /// Returns a key that identifies an error regardless of list indices.
@@ -85,7 +95,7 @@ fn path_segments(path: &str) -> impl Iterator<Item = &str> {
             None => rest.split_at(rest.find(['.', '[']).unwrap_or(rest.len())),
         };
         rest = after;
-        Some(step).filter(|step| !step.is_empty())
+        if step.is_empty() { None } else { Some(step) }
     })
 }
 

@@ -1,14 +1,10 @@
 //! Validates RBAC Roles, ClusterRoles and their bindings.
 
-use std::sync::LazyLock;
-
 use kube_api_schema::field::{FieldError, invalid_struct};
 use serde_json::Value;
 
 use super::check::FieldConstraint::{Format, Required, Supported, Update, With};
-use super::{
-    CompiledFieldRules, ErrorList, FieldPath, FieldRule, formats, items, label_selector, names, text,
-};
+use super::{ErrorList, FieldPath, FieldRule, formats, has_items, label_selector, names, text};
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
@@ -39,39 +35,24 @@ pub(super) const CLUSTER_ROLE_BINDING: &[FieldRule] = &[
 ];
 
 fn validate_namespaced_rule(errors: &mut ErrorList, policy_rule: &Value, path: &FieldPath<'_>) {
-    if !items(policy_rule, "nonResourceURLs").is_empty() {
+    if has_items(policy_rule, "nonResourceURLs") {
         let detail = "namespaced rules cannot apply to non-resource URLs";
-        errors.add(FieldError::invalid(
-            path.child("nonResourceURLs"),
-            policy_rule["nonResourceURLs"].clone(),
-            detail,
-        ));
+        errors.invalid(&path.child("nonResourceURLs"), &policy_rule["nonResourceURLs"], detail);
     }
     validate_policy_rule(errors, policy_rule, path);
 }
 
 /// Validates a `PolicyRule`, which applies to resources or to non-resource URLs, but not to both.
 fn validate_policy_rule(errors: &mut ErrorList, rule: &Value, path: &FieldPath<'_>) {
-    static RESOURCE_RULE: LazyLock<CompiledFieldRules> = LazyLock::new(|| {
-        CompiledFieldRules::new(&[
-            ("apiGroups", Required("resource rules must supply at least one api group")),
-            ("resources", Required("resource rules must supply at least one resource")),
-        ])
-    });
-    let given = |key: &str| !items(rule, key).is_empty();
-    if !given("verbs") {
-        let detail = "verbs must contain at least one value";
-        errors.add(FieldError::required(path.child("verbs"), detail));
-    }
-    if !given("nonResourceURLs") {
-        RESOURCE_RULE.apply(errors, rule, path);
-    } else if given("apiGroups") || given("resources") || given("resourceNames") {
+    errors.require_items(rule, path, "verbs", "verbs must contain at least one value");
+
+    if !has_items(rule, "nonResourceURLs") {
+        errors.require_items(rule, path, "apiGroups", "resource rules must supply at least one api group");
+        errors.require_items(rule, path, "resources", "resource rules must supply at least one resource");
+    } else if has_items(rule, "apiGroups") || has_items(rule, "resources") || has_items(rule, "resourceNames")
+    {
         let detail = "rules cannot apply to both regular resources and non-resource URLs";
-        errors.add(FieldError::invalid(
-            path.child("nonResourceURLs"),
-            rule["nonResourceURLs"].clone(),
-            detail,
-        ));
+        errors.invalid(&path.child("nonResourceURLs"), &rule["nonResourceURLs"], detail);
     }
 }
 
@@ -107,6 +88,8 @@ fn validate_cluster_subject(errors: &mut ErrorList, binding_subject: &Value, pat
 
 /// Validates that a binding's `roleRef` is unchanged.
 fn validate_role_ref_unchanged(new: &Value, old: &Value) -> Vec<FieldError> {
-    let error = || invalid_struct("roleRef", &["apiGroup", "kind", "name"], new, "cannot change roleRef");
-    (new != old).then(error).into_iter().collect()
+    if new == old {
+        return Vec::new();
+    }
+    vec![invalid_struct("roleRef", &["apiGroup", "kind", "name"], new, "cannot change roleRef")]
 }

@@ -10,8 +10,14 @@ use super::check::FieldConstraint::{
 };
 use super::{
     ErrorList, FieldConstraint, FieldPath, FieldRule, affinity, device, device_capacity, each, formats, has,
-    is_true, items, names, storage, text,
+    has_items, is_true, items, names, storage, text,
 };
+
+/// The maximum number of attributes and capacities of a device, together.
+const MAX_ATTRIBUTES: usize = 32;
+const MAX_BINDING_CONDITIONS: usize = 4;
+const MAX_COUNTERS: usize = 32;
+const MAX_IDENTIFIER_BYTES: usize = 32;
 
 pub(super) const SLICE: &[FieldRule] = &[
     ("spec.driver", storage::DRIVER_NAME),
@@ -26,14 +32,14 @@ pub(super) const SLICE: &[FieldRule] = &[
     (
         "spec",
         When(
-            |spec| is_true(spec, NODE_SELECTION_FIELDS[3]),
+            |spec| is_true(spec, "perDeviceNodeSelection"),
             &[("devices[]", Include(NODE_SELECTION)), ("devices[]", With(validate_device_node_selection))],
         ),
     ),
     (
         "spec",
         When(
-            |spec| !is_true(spec, NODE_SELECTION_FIELDS[3]),
+            |spec| !is_true(spec, "perDeviceNodeSelection"),
             &[("devices[]", With(forbid_device_node_selection))],
         ),
     ),
@@ -60,7 +66,7 @@ const LIMITS: &[FieldRule] = &[
 ];
 
 const BINDING_CONDITIONS: &[FieldRule] = &[
-    ("bindingConditions|bindingFailureConditions", MaxItems(4)),
+    ("bindingConditions|bindingFailureConditions", MaxItems(MAX_BINDING_CONDITIONS)),
     ("bindingConditions|bindingFailureConditions", Unique("")),
     ("bindingConditions[]|bindingFailureConditions[]", StrictFormat(names::label_key)),
     ("", With(validate_binding_condition_lists)),
@@ -116,41 +122,59 @@ fn map_len(map: &Value) -> usize {
 }
 
 fn has_taints_or_counters(spec: &Value) -> bool {
-    let uses =
-        |device: &Value| ["taints", "consumesCounters"].iter().any(|key| !items(device, key).is_empty());
-    items(spec, "devices").iter().any(uses)
+    items(spec, "devices")
+        .iter()
+        .any(|device| has_items(device, "taints") || has_items(device, "consumesCounters"))
 }
 
 fn validate_counters_or_devices(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
-    let is_valid = items(spec, "sharedCounters").is_empty() || items(spec, "devices").is_empty();
-    errors.ensure(path, "", is_valid, "only one of `sharedCounters` or `devices` is allowed");
+    if has_items(spec, "sharedCounters") && has_items(spec, "devices") {
+        errors.invalid(path, "", "only one of `sharedCounters` or `devices` is allowed");
+    }
 }
 
 fn validate_counters(errors: &mut ErrorList, counters: &Value, path: &FieldPath<'_>) {
-    if map_len(counters) > 32 {
-        return errors.add(FieldError::too_many(path, map_len(counters), 32));
+    let Some(counters) = counters.as_object() else { return };
+    if counters.len() > MAX_COUNTERS {
+        errors.add(FieldError::too_many(path, counters.len(), MAX_COUNTERS));
+        return;
     }
-    for name in counters.as_object().into_iter().flat_map(Map::keys) {
+    for name in counters.keys() {
         errors.add_invalid(&path.key(name), name, names::dns1123_label(name));
     }
 }
 
 /// Validates that a device has both lists of binding conditions or neither, and no condition in both.
 fn validate_binding_condition_lists(errors: &mut ErrorList, device: &Value, path: &FieldPath<'_>) {
-    let ready = "bindingConditions";
-    let failed = "bindingFailureConditions";
-    for (path, condition) in each(device, path, failed) {
-        let is_distinct = !items(device, ready).iter().take(4).any(|other| other == condition);
-        errors.ensure(&path, condition, is_distinct, &format!("{failed} must not overlap with {ready}"));
+    let conditions = items(device, "bindingConditions");
+    for (path, failure) in each(device, path, "bindingFailureConditions") {
+        // A longer list is rejected anyway, and searching all of it would take quadratic time.
+        if conditions.iter().take(MAX_BINDING_CONDITIONS).any(|condition| condition == failure) {
+            errors.invalid(
+                &path,
+                failure,
+                "bindingFailureConditions must not overlap with bindingConditions",
+            );
+        }
     }
-    for (needed, by) in [(ready, failed), (failed, ready)] {
-        let is_valid = items(device, by).is_empty() || !items(device, needed).is_empty();
-        errors.ensure(&path.child(needed), (), is_valid, &format!("{needed} are required to use {by}"));
+
+    let has_failure_conditions = has_items(device, "bindingFailureConditions");
+    if conditions.is_empty() && has_failure_conditions {
+        let detail = "bindingConditions are required to use bindingFailureConditions";
+        errors.invalid(&path.child("bindingConditions"), Value::Null, detail);
+    } else if !conditions.is_empty() && !has_failure_conditions {
+        let detail = "bindingFailureConditions are required to use bindingConditions";
+        errors.invalid(&path.child("bindingFailureConditions"), Value::Null, detail);
     }
 }
 
+/// Validates a pool name: DNS subdomains separated by slashes.
 fn validate_pool_name(errors: &mut ErrorList, name: &Value, path: &FieldPath<'_>) {
-    for part in name.as_str().filter(|name| !name.is_empty()).into_iter().flat_map(|name| name.split('/')) {
+    let name = name.as_str().unwrap_or_default();
+    if name.is_empty() {
+        return;
+    }
+    for part in name.split('/') {
         errors.add_invalid(path, part, names::dns1123_subdomain(part));
     }
 }
@@ -202,25 +226,31 @@ fn forbid_device_node_selection(errors: &mut ErrorList, device: &Value, path: &F
 
 fn validate_attribute_count(errors: &mut ErrorList, device: &Value, path: &FieldPath<'_>) {
     let count = map_len(&device["attributes"]) + map_len(&device["capacity"]);
-    errors.ensure(
-        path,
-        count,
-        count <= 32,
-        "the total number of attributes and capacities must not exceed 32",
-    );
+    if count > MAX_ATTRIBUTES {
+        let detail =
+            format!("the total number of attributes and capacities must not exceed {MAX_ATTRIBUTES}");
+        errors.invalid(path, count, &detail);
+    }
 }
 
 /// Validates the name of a device attribute or capacity: a C identifier with an optional domain prefix.
 pub(super) fn validate_qualified_name(errors: &mut ErrorList, name: &str, path: &FieldPath<'_>) {
-    let id = name.split_once('/').map_or(name, |(domain, id)| {
-        errors.add_invalid(path, domain, formats::case_insensitive_domain(domain));
-        id
-    });
-    if id.is_empty() {
-        return errors.add(FieldError::required(path, "name required"));
+    match name.split_once('/') {
+        Some((domain, id)) => {
+            errors.add_invalid(path, domain, formats::case_insensitive_domain(domain));
+            validate_identifier(errors, id, path);
+        }
+        None => validate_identifier(errors, name, path),
     }
-    if id.len() > 32 {
-        errors.add(FieldError::too_long(path, 32));
+}
+
+fn validate_identifier(errors: &mut ErrorList, id: &str, path: &FieldPath<'_>) {
+    if id.is_empty() {
+        errors.add(FieldError::required(path, "name required"));
+        return;
+    }
+    if id.len() > MAX_IDENTIFIER_BYTES {
+        errors.add(FieldError::too_long(path, MAX_IDENTIFIER_BYTES));
     }
     if id.starts_with(char::is_numeric) || !id.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_') {
         let message = "a valid C identifier must start with alphabetic character or '_', followed by a string \
@@ -232,13 +262,26 @@ pub(super) fn validate_qualified_name(errors: &mut ErrorList, name: &str, path: 
 
 fn is_semver(version: &Value) -> bool {
     let version = version.as_str().unwrap_or_default();
+
+    // The build metadata and the prerelease are optional, so a valid placeholder stands in for them.
     let (version, build) = version.split_once('+').unwrap_or((version, "0"));
-    let (numbers, prerelease) = version.split_once('-').unwrap_or((version, "0"));
-    let is_word =
-        |word: &str| !word.is_empty() && word.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-');
-    let is_number = |word: &str| word.bytes().all(|b| b.is_ascii_digit());
-    let is_padded = |word: &str| word.len() > 1 && word.starts_with('0') && is_number(word);
-    numbers.split('.').map(is_number).eq([true; 3])
-        && numbers.split('.').chain(prerelease.split('.')).all(|word| is_word(word) && !is_padded(word))
-        && build.split('.').all(is_word)
+    let (core, prerelease) = version.split_once('-').unwrap_or((version, "0"));
+
+    core.split('.').count() == 3
+        && core.split('.').all(|part| is_numeric(part) && !has_leading_zero(part))
+        && prerelease.split('.').all(|part| is_semver_identifier(part) && !has_leading_zero(part))
+        && build.split('.').all(is_semver_identifier)
+}
+
+fn is_semver_identifier(part: &str) -> bool {
+    !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+}
+
+fn is_numeric(part: &str) -> bool {
+    !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Whether `part` is a number with a leading zero.
+fn has_leading_zero(part: &str) -> bool {
+    part.strip_prefix('0').is_some_and(is_numeric)
 }

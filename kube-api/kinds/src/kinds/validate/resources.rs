@@ -6,7 +6,7 @@ use kube_api_schema::field::FieldError;
 use kube_api_values::quantity::Quantity;
 use serde_json::Value;
 
-use super::{ErrorList, FieldPath, JsonLookupExt, SPEC, each, names, text};
+use super::{ErrorList, FieldPath, JsonLookupExt, SPEC, each, names, parse_quantity, text};
 
 pub(super) const CONTAINER_RESOURCES: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
 /// Object count quota resources, whose quantities are integers.
@@ -43,13 +43,23 @@ fn is_huge_pages(name: &str) -> bool {
     name.trim_prefix("requests.").starts_with("hugepages-")
 }
 
+/// Returns whether a resource is in the `kubernetes.io` namespace, which an unprefixed name implies.
 pub(super) fn is_native(name: &str) -> bool {
     !name.contains('/') || name.contains("kubernetes.io/")
 }
 
+/// Returns whether a name is that of an extended resource, such as `example.com/gpu`.
 pub(super) fn is_extended(name: &str) -> bool {
-    let counted = || names::label_key(&format!("requests.{name}")).is_empty();
-    !is_native(name) && !name.starts_with("requests.") && counted()
+    if is_native(name) || name.starts_with("requests.") {
+        return false;
+    }
+    // A quota refers to the resource with this prefix, so the name must be valid in that form.
+    names::label_key(&format!("requests.{name}")).is_empty()
+}
+
+/// Returns whether a request for the resource may be less than its limit.
+pub(super) fn is_overcommit_allowed(name: &str) -> bool {
+    is_native(name) && !name.starts_with("hugepages-")
 }
 
 /// Returns whether quantities of the resource must be integers.
@@ -88,16 +98,19 @@ pub(super) fn limit_range(object: &Value) -> Vec<FieldError> {
         if !seen.insert(kind) {
             errors.add(FieldError::duplicate(path.child("type"), kind));
         }
-        let lists = parse_limit_quantities(&mut errors, limit, kind, &path);
-        let bounded = |list: &str| limit.at(&format!("/{list}/storage")).is_some();
-        if kind == "PersistentVolumeClaim" && !bounded("min") && !bounded("max") {
+
+        let resources = parse_limit_quantities(&mut errors, limit, kind, &path);
+        let bounds_storage = limit.at("/min/storage").is_some() || limit.at("/max/storage").is_some();
+        if kind == "PersistentVolumeClaim" && !bounds_storage {
             let detail = "either minimum or maximum storage value is required, but neither was provided";
             errors.add(FieldError::required(path.child("limits"), detail));
         }
-        let names: BTreeSet<_> = lists.values().flat_map(BTreeMap::keys).copied().collect();
-        for name in names {
-            let quantity_in = |list: &str| lists.get(list).and_then(|list| list.get(name)).copied();
-            LimitRangeConstraints { name, path: &path, quantity_in: &quantity_in }.check(&mut errors);
+
+        for (name, quantities) in resources {
+            let constraints = LimitRangeConstraints { name, path: &path, quantities };
+            constraints.validate_order(&mut errors);
+            constraints.validate_ratio(&mut errors);
+            constraints.validate_overcommit(&mut errors);
         }
     }
     errors.0
@@ -113,15 +126,14 @@ fn validate_limit_type(errors: &mut ErrorList, kind: &str, path: &FieldPath<'_>)
     errors.add_invalid(path, kind, messages);
 }
 
-/// Validates the resource names of a `LimitRangeItem`, and returns its quantities by field (such as `max`)
-/// and resource.
+/// Validates the resource names of a `LimitRangeItem`, and returns its quantities by resource.
 fn parse_limit_quantities<'v>(
     errors: &mut ErrorList,
     limit: &'v Value,
     kind: &str,
     path: &FieldPath<'_>,
-) -> BTreeMap<&'static str, BTreeMap<&'v str, Quantity>> {
-    let mut found = BTreeMap::new();
+) -> BTreeMap<&'v str, QuantitiesByField> {
+    let mut resources: BTreeMap<&str, QuantitiesByField> = BTreeMap::new();
     for list in ["max", "min", "default", "defaultRequest", "maxLimitRequestRatio"] {
         let Some(amounts) = limit.get(list).and_then(Value::as_object).filter(|list| !list.is_empty()) else {
             continue;
@@ -131,81 +143,117 @@ fn parse_limit_quantities<'v>(
             errors.add(FieldError::forbidden(path.child(list), detail));
             continue;
         }
-        for name in amounts.keys() {
+
+        for (name, amount) in amounts {
             let path = path.child(list).key(name);
             match kind {
                 "Pod" | "Container" => validate_container_resource_name(errors, name, &path),
                 _ => validate_resource_name(errors, name, &path),
             }
+            if let Some(amount) = parse_quantity(amount) {
+                resources.entry(name.as_str()).or_default().insert(list, amount);
+            }
         }
-        let amount = |(name, amount): (&'v String, &Value)| {
-            Some((name.as_str(), amount.as_str()?.parse::<Quantity>().ok()?))
-        };
-        found.insert(list, amounts.iter().filter_map(amount).collect());
     }
-    found
+    resources
 }
+
+/// One resource's quantities in the fields of a `LimitRangeItem`, such as `min` and `max`.
+type QuantitiesByField = BTreeMap<&'static str, Quantity>;
 
 /// The constraints that a `LimitRangeItem` puts on one resource.
 struct LimitRangeConstraints<'a> {
     name: &'a str,
+    /// The path of the `LimitRangeItem`.
     path: &'a FieldPath<'a>,
-    /// Looks up the resource's quantity in a field such as `min` or `max`.
-    quantity_in: &'a dyn Fn(&str) -> Option<Quantity>,
+    quantities: QuantitiesByField,
 }
 
 impl LimitRangeConstraints<'_> {
-    fn check(&self, errors: &mut ErrorList) {
-        let check_order =
-            |errors: &mut ErrorList, (small, small_is), (large, large_is), (at, shown): (&str, &str)| {
-                if let (Some(a), Some(b)) = ((self.quantity_in)(small), (self.quantity_in)(large))
-                    && a > b
-                {
-                    let detail = format!("{small_is} value {a} is greater than {large_is} value {b}");
-                    self.reject(errors, at, (self.quantity_in)(shown), detail);
-                }
-            };
-        let min = ("min", "min");
-        let max = ("max", "max");
-        let request = ("defaultRequest", "default request");
-        check_order(errors, min, max, ("min", "min"));
-        check_order(errors, min, request, ("defaultRequest", "defaultRequest"));
-        check_order(errors, request, max, ("defaultRequest", "defaultRequest"));
-        check_order(errors, request, ("default", "default limit"), ("defaultRequest", "defaultRequest"));
-        check_order(errors, min, ("default", "default"), ("default", "min"));
-        check_order(errors, ("default", "default"), max, ("default", "max"));
-        self.check_ratio(errors);
-        let exact = !is_native(self.name) || self.name.starts_with("hugepages-");
-        if let (true, Some(limit), Some(request)) =
-            (exact, (self.quantity_in)("default"), (self.quantity_in)("defaultRequest"))
-            && limit != request
+    /// Validates that `min <= defaultRequest <= default <= max`, for each pair that is set.
+    fn validate_order(&self, errors: &mut ErrorList) {
+        if let Some((min, max)) = self.pair("min", "max")
+            && min > max
         {
-            let detail = format!(
-                "default value {limit} must equal to defaultRequest value {request} in {}",
-                self.name
-            );
-            self.reject(errors, "defaultRequest", Some(request), detail);
+            self.reject(errors, "min", min, format!("min value {min} is greater than max value {max}"));
+        }
+
+        if let Some((min, request)) = self.pair("min", "defaultRequest")
+            && min > request
+        {
+            let detail = format!("min value {min} is greater than default request value {request}");
+            self.reject(errors, "defaultRequest", request, detail);
+        }
+        if let Some((request, max)) = self.pair("defaultRequest", "max")
+            && request > max
+        {
+            let detail = format!("default request value {request} is greater than max value {max}");
+            self.reject(errors, "defaultRequest", request, detail);
+        }
+        if let Some((request, limit)) = self.pair("defaultRequest", "default")
+            && request > limit
+        {
+            let detail =
+                format!("default request value {request} is greater than default limit value {limit}");
+            self.reject(errors, "defaultRequest", request, detail);
+        }
+
+        // These two errors show the bound as the invalid value, not the default limit.
+        if let Some((min, limit)) = self.pair("min", "default")
+            && min > limit
+        {
+            let detail = format!("min value {min} is greater than default value {limit}");
+            self.reject(errors, "default", min, detail);
+        }
+        if let Some((limit, max)) = self.pair("default", "max")
+            && limit > max
+        {
+            let detail = format!("default value {limit} is greater than max value {max}");
+            self.reject(errors, "default", max, detail);
         }
     }
 
-    #[expect(clippy::cast_precision_loss, reason = "upstream compares ratios as floating-point numbers too")]
-    fn check_ratio(&self, errors: &mut ErrorList) {
-        let Some(ratio) = (self.quantity_in)("maxLimitRequestRatio") else { return };
-        let units = |amount: Quantity| amount.nanos() as f64 / 1e9;
-        if units(ratio) < 1.0 {
-            self.reject(errors, "maxLimitRequestRatio", Some(ratio), format!("ratio {ratio} is less than 1"));
+    /// Validates that `1 <= maxLimitRequestRatio <= max / min`.
+    fn validate_ratio(&self, errors: &mut ErrorList) {
+        const FIELD: &str = "maxLimitRequestRatio";
+        let Some(&ratio) = self.quantities.get(FIELD) else { return };
+
+        if to_f64(ratio) < 1.0 {
+            self.reject(errors, FIELD, ratio, format!("ratio {ratio} is less than 1"));
         }
-        if let (Some(min), Some(max)) = ((self.quantity_in)("min"), (self.quantity_in)("max")) {
-            let max_ratio = units(max) / units(min);
-            if units(ratio) > max_ratio {
+        if let Some((min, max)) = self.pair("min", "max") {
+            let max_ratio = to_f64(max) / to_f64(min);
+            if to_f64(ratio) > max_ratio {
                 let detail = format!("ratio {ratio} is greater than max/min = {max_ratio:.6}");
-                self.reject(errors, "maxLimitRequestRatio", Some(ratio), detail);
+                self.reject(errors, FIELD, ratio, detail);
             }
         }
     }
 
-    fn reject(&self, errors: &mut ErrorList, list: &str, amount: Option<Quantity>, detail: String) {
-        let amount = amount.map(|amount| amount.to_string()).unwrap_or_default();
-        errors.add(FieldError::invalid(format!("{}.{list}[{}]", self.path, self.name), amount, detail));
+    /// Validates that the default request equals the default limit if the resource cannot be overcommitted.
+    fn validate_overcommit(&self, errors: &mut ErrorList) {
+        let name = self.name;
+        if !is_overcommit_allowed(name)
+            && let Some((limit, request)) = self.pair("default", "defaultRequest")
+            && limit != request
+        {
+            let detail =
+                format!("default value {limit} must equal to defaultRequest value {request} in {name}");
+            self.reject(errors, "defaultRequest", request, detail);
+        }
     }
+
+    /// Returns the quantities in two fields, if both are set.
+    fn pair(&self, first: &str, second: &str) -> Option<(Quantity, Quantity)> {
+        Some((*self.quantities.get(first)?, *self.quantities.get(second)?))
+    }
+
+    fn reject(&self, errors: &mut ErrorList, field: &str, amount: Quantity, detail: String) {
+        errors.add(FieldError::invalid(self.path.child(field).key(self.name), amount.to_string(), detail));
+    }
+}
+
+#[expect(clippy::cast_precision_loss, reason = "upstream compares ratios as floating-point numbers too")]
+fn to_f64(amount: Quantity) -> f64 {
+    amount.nanos() as f64 / 1e9
 }

@@ -35,8 +35,14 @@ fn forbid_manual_selector(errors: &mut ErrorList, job: &Value, path: &FieldPath<
 static ZONES: LazyLock<TimeZoneDatabase> = LazyLock::new(TimeZoneDatabase::bundled);
 
 fn validate_schedule(given: &str) -> Vec<String> {
-    let detail = "cannot use TZ or CRON_TZ in schedule, use timeZone field instead";
-    cron::parse(given).err().into_iter().chain(formats::error_unless(!given.contains("TZ"), detail)).collect()
+    let mut messages = Vec::new();
+    if let Err(error) = cron::parse(given) {
+        messages.push(error.to_string());
+    }
+    if given.contains("TZ") {
+        messages.push("cannot use TZ or CRON_TZ in schedule, use timeZone field instead".to_owned());
+    }
+    messages
 }
 
 fn validate_time_zone(errors: &mut ErrorList, spec: &Value) {

@@ -5,52 +5,53 @@ use kube_api_schema::field::FieldError;
 use serde_json::{Map, Value, json};
 
 use super::pod_update::restore_field;
-use super::{ErrorList, JsonLookupExt, items};
+use super::{ErrorList, FieldPath, entries, items};
 
-const NODE_SELECTOR_TERMS_PATH: &str =
-    "affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms";
+const TERMS_PATH: FieldPath<'static> = FieldPath::new(
+    "spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms",
+);
+const REQUIREMENT_FIELDS: [&str; 2] = ["matchExpressions", "matchFields"];
 
 /// Rejects changes to `nodeSelector` or node affinity that could select more nodes.
-pub(super) fn validate_only_narrowed(errors: &mut ErrorList, new_value: &Value, old_value: &Value) {
-    let selector = new_value.get("nodeSelector").unwrap_or(&Value::Null);
-    let mut given = old_value.get("nodeSelector").and_then(Value::as_object).into_iter().flatten();
-    if given.any(|(key, value)| selector.get(key) != Some(value)) {
+pub(super) fn validate_only_narrowed(errors: &mut ErrorList, new_spec: &Value, old_spec: &Value) {
+    let selector = &new_spec["nodeSelector"];
+    if entries(old_spec, "nodeSelector").any(|(key, value)| selector.get(key) != Some(value)) {
         let detail = "only additions to spec.nodeSelector are allowed (no mutations or deletions)";
         errors.add(FieldError::invalid("spec.nodeSelector", selector.clone(), detail));
     }
-    let terms = node_selector_terms(new_value);
-    let old = node_selector_terms(old_value);
-    if !old.is_empty() && terms.len() != old.len() {
+
+    // A node needs to match only one term, so an added term would select more nodes.
+    let new_terms = node_selector_terms(new_spec);
+    let old_terms = node_selector_terms(old_spec);
+    if !old_terms.is_empty() && new_terms.len() != old_terms.len() {
         let detail = "no additions/deletions to non-empty NodeSelectorTerms list are allowed";
-        errors.add(FieldError::invalid(format!("spec.{NODE_SELECTOR_TERMS_PATH}"), terms.to_vec(), detail));
+        errors.invalid(&TERMS_PATH, new_terms, detail);
         return;
     }
-    for (at, (term, old)) in terms.iter().zip(old).enumerate() {
-        if !only_adds_requirements(term, old) {
+    for (index, (new_term, old_term)) in new_terms.iter().zip(old_terms).enumerate() {
+        if !only_adds_requirements(new_term, old_term) {
             let detail = "only additions are allowed (no mutations or deletions)";
-            errors.add(FieldError::invalid(
-                format!("spec.{NODE_SELECTOR_TERMS_PATH}[{at}]"),
-                term.clone(),
-                detail,
-            ));
+            errors.invalid(&TERMS_PATH.index(index), new_term, detail);
         }
     }
 }
 
 fn node_selector_terms(spec: &Value) -> &[Value] {
-    let list = spec.at(&format!("/{}", NODE_SELECTOR_TERMS_PATH.replace('.', "/"))).and_then(Value::as_array);
-    list.map(Vec::as_slice).unwrap_or_default()
+    let required = &spec["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
+    items(required, "nodeSelectorTerms")
 }
 
 /// Whether a term only adds requirements. An empty term selects no node, so adding any requirement to it
 /// would select more nodes.
-fn only_adds_requirements(new_value: &Value, old_value: &Value) -> bool {
-    const REQUIREMENT_FIELDS: [&str; 2] = ["matchExpressions", "matchFields"];
-    let is_empty_term = |term: &Value| REQUIREMENT_FIELDS.iter().all(|key| items(term, key).is_empty());
-    if is_empty_term(old_value) {
-        return is_empty_term(new_value);
+fn only_adds_requirements(new_term: &Value, old_term: &Value) -> bool {
+    if is_empty_term(old_term) {
+        return is_empty_term(new_term);
     }
-    REQUIREMENT_FIELDS.iter().all(|key| items(new_value, key).starts_with(items(old_value, key)))
+    REQUIREMENT_FIELDS.iter().all(|key| items(new_term, key).starts_with(items(old_term, key)))
+}
+
+fn is_empty_term(term: &Value) -> bool {
+    REQUIREMENT_FIELDS.iter().all(|key| items(term, key).is_empty())
 }
 
 /// Resets the fields that a gated pod may change to their old values. Pod affinity stays immutable, because

@@ -6,9 +6,10 @@ use std::sync::LazyLock;
 use kube_api_schema::field::{FieldError, invalid_struct};
 use serde_json::Value;
 
+use super::container::{CONTAINER_LISTS, all_containers};
 use super::{
-    CompiledFieldRules, ErrorList, FieldConstraint, FieldPath, JsonLookupExt, each, formats, is_true, text,
-    windows,
+    CompiledFieldRules, ErrorList, FieldConstraint, FieldPath, JsonLookupExt, each, formats, has_items,
+    is_true, items, text, windows,
 };
 
 const MAX_ID: i64 = i32::MAX as i64;
@@ -80,34 +81,42 @@ pub(super) fn validate_container_security_context(
     if context.field("allowPrivilegeEscalation") != Some(&Value::Bool(false)) {
         return;
     }
-    let mut reject = |what: &str| {
-        let detail = format!("cannot set `allowPrivilegeEscalation` to false and {what}");
-        errors.add(invalid_struct(path, &SECURITY_CONTEXT_FIELDS, context, &detail));
-    };
+
     if is_true(context, "privileged") {
-        reject("`privileged` to true");
+        let detail = "cannot set `allowPrivilegeEscalation` to false and `privileged` to true";
+        errors.add(invalid_struct(path, &SECURITY_CONTEXT_FIELDS, context, detail));
     }
-    added_sys_admin(context).for_each(|_| reject(SYS_ADMIN));
+    for capability in items(&context["capabilities"], "add") {
+        if capability == SYS_ADMIN {
+            errors.add(invalid_struct(path, &SECURITY_CONTEXT_FIELDS, context, SYS_ADMIN_CONFLICT));
+        }
+    }
 }
 
-const SYS_ADMIN: &str = "`capabilities.Add` CAP_SYS_ADMIN";
+const SYS_ADMIN: &str = "CAP_SYS_ADMIN";
+const SYS_ADMIN_CONFLICT: &str =
+    "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN";
 
-fn added_sys_admin(context: &Value) -> impl Iterator<Item = &Value> {
-    let added = context.at("/capabilities/add").and_then(Value::as_array).into_iter().flatten();
-    added.filter(|name| *name == "CAP_SYS_ADMIN")
-}
+/// The JSON pointers to the pod spec, for all kinds that have one.
+const POD_SPEC_POINTERS: [&str; 4] =
+    ["/spec", "/template/spec", "/spec/template/spec", "/spec/jobTemplate/spec/template/spec"];
 
 /// Drops the errors about `CAP_SYS_ADMIN` from those of an update, if a container of the old pod or pod template had
 /// that capability without explicitly allowing privilege escalation.
 pub(super) fn allow_existing_sys_admin(errors: &mut Vec<FieldError>, old: &Value) {
-    let specs = ["/spec", "/template/spec", "/spec/template/spec", "/spec/jobTemplate/spec/template/spec"];
-    let lists = specs.into_iter().filter_map(|spec| old.pointer(spec)).flat_map(|spec| {
-        ["containers", "initContainers", "ephemeralContainers"].map(|list| spec[list].as_array())
-    });
-    let mut contexts = lists.flatten().flatten().map(|container| &container["securityContext"]);
-    if contexts.any(|it| !is_true(it, "allowPrivilegeEscalation") && added_sys_admin(it).next().is_some()) {
-        errors.retain(|error| !error.detail.ends_with(SYS_ADMIN));
+    let mut specs = POD_SPEC_POINTERS.iter().filter_map(|pointer| old.pointer(pointer));
+    if specs.any(has_sys_admin_without_escalation) {
+        errors.retain(|error| error.detail != SYS_ADMIN_CONFLICT);
     }
+}
+
+fn has_sys_admin_without_escalation(spec: &Value) -> bool {
+    CONTAINER_LISTS.iter().flat_map(|list| items(spec, list)).any(|container| {
+        let context = &container["securityContext"];
+        let added = items(&context["capabilities"], "add");
+        !is_true(context, "allowPrivilegeEscalation")
+            && added.iter().any(|capability| capability == SYS_ADMIN)
+    })
 }
 
 /// The fields of a container's `SecurityContext`, in upstream's order.
@@ -208,14 +217,23 @@ fn validate_sysctls(errors: &mut ErrorList, spec: &Value, context: &Value, path:
 
 /// A hand-written matcher for the regex [`SYSCTL`].
 fn is_sysctl(name: &str) -> bool {
-    let plain = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit();
-    let segment = |segment: &str| {
-        let bytes = segment.as_bytes();
-        bytes.first().is_some_and(|b| plain(*b))
-            && bytes.last().is_some_and(|b| plain(*b))
-            && bytes.iter().all(|b| plain(*b) || matches!(b, b'-' | b'_'))
-    };
-    name.len() <= MAX_SYSCTL && name.split(['.', '/']).all(segment)
+    name.len() <= MAX_SYSCTL && name.split(['.', '/']).all(formats::is_label_with_underscores)
+}
+
+/// Returns a sysctl name with dots as separators.
+fn normalize_sysctl(name: &str) -> String {
+    // If the first separator is a slash, then only slashes are separators and dots are literal.
+    let first_separator = name.chars().find(|c| matches!(c, '.' | '/'));
+    if first_separator != Some('/') {
+        return name.to_owned();
+    }
+    name.chars()
+        .map(|c| match c {
+            '.' => '/',
+            '/' => '.',
+            other => other,
+        })
+        .collect()
 }
 
 /// A Linux namespace that has its own sysctls.
@@ -237,10 +255,8 @@ fn sysctl_namespace(name: &str) -> Option<SysctlNamespace> {
         "kernel.msgmni",
         "kernel.msg",
     ];
-    // If a sysctl name's first separator is a slash, then only slashes are separators and dots are literal.
-    let slashes = name.find(['.', '/']).is_some_and(|at| name.as_bytes().get(at) == Some(&b'/'));
-    let name =
-        if slashes { name.replace('.', "\0").replace('/', ".").replace('\0', "/") } else { name.to_owned() };
+
+    let name = normalize_sysctl(name);
     if name.starts_with("net.") {
         Some(SysctlNamespace::Network)
     } else if IPC.contains(&name.as_str()) || name.starts_with("fs.mqueue.") {
@@ -256,16 +272,19 @@ pub(super) fn validate_host_users(errors: &mut ErrorList, spec: &Value, path: &F
         return;
     }
     let detail = "when `hostUsers` is false";
-    for (field, named) in [("hostNetwork", "hostNetwork"), ("hostPID", "HostPID"), ("hostIPC", "HostIPC")] {
-        if is_true(spec, field) {
-            errors.add(FieldError::forbidden(path.child(named), detail));
-        }
+    if is_true(spec, "hostNetwork") {
+        errors.add(FieldError::forbidden(path.child("hostNetwork"), detail));
     }
-    for list in ["initContainers", "containers", "ephemeralContainers"] {
-        for (path, container) in each(spec, path, list) {
-            if each(container, &path, "volumeDevices").next().is_some() {
-                errors.add(FieldError::forbidden(path.child("volumeDevices"), detail));
-            }
+    if is_true(spec, "hostPID") {
+        errors.add(FieldError::forbidden(path.child("HostPID"), detail));
+    }
+    if is_true(spec, "hostIPC") {
+        errors.add(FieldError::forbidden(path.child("HostIPC"), detail));
+    }
+
+    for (path, container) in all_containers(spec, path) {
+        if has_items(container, "volumeDevices") {
+            errors.add(FieldError::forbidden(path.child("volumeDevices"), detail));
         }
     }
 }

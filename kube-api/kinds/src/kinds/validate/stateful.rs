@@ -9,7 +9,8 @@ use super::workload::{
     validate_long_running_template,
 };
 use super::{
-    ErrorList, FieldPath, FieldRule, is_new, items, names, pvc, text, validate_workload_selector, volume,
+    ErrorList, FieldPath, FieldRule, WorkloadKind, is_new, items, names, pvc, text,
+    validate_workload_selector, volume,
 };
 
 pub(super) const STATEFUL_SET: &[FieldRule] = &[
@@ -28,10 +29,13 @@ pub(super) const STATEFUL_SET: &[FieldRule] = &[
 ];
 
 fn validate_selector_and_template(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
-    validate_workload_selector(errors, spec, "statefulset");
+    validate_workload_selector(errors, spec, WorkloadKind::StatefulSet);
+
+    // Each claim template becomes a volume of the pods, so its name must be valid for one and containers may mount it.
     let claims = json!({"volumes": pvc::claim_template_volumes(spec)});
     volume::validate_volumes(errors, &claims, &path.child("template.spec"));
     validate_long_running_template(errors, spec, "StatefulSet", items(&claims, "volumes"));
+
     errors.0.retain(|error| !OVERWRITTEN.contains(&error.path.as_str()));
 }
 
@@ -76,11 +80,12 @@ const MUTABLE_FIELDS: [&str; 7] = [
     "minReadySeconds",
 ];
 
+fn immutable_fields(spec: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    let fields = spec.as_object().into_iter().flatten();
+    fields.filter(|(field, _)| !MUTABLE_FIELDS.contains(&field.as_str()))
+}
+
 fn validate_spec_update(new: &Value, old: &Value) -> Vec<FieldError> {
-    let immutable_fields = |spec| {
-        let fields = Value::as_object(spec).into_iter().flatten();
-        fields.filter(|(field, _)| !MUTABLE_FIELDS.contains(&field.as_str()))
-    };
     if immutable_fields(new).eq(immutable_fields(old)) {
         return Vec::new();
     }

@@ -106,12 +106,14 @@ fn validate_condition_reason(reason: &str) -> Vec<String> {
 }
 
 fn validate_namespace_phase(errors: &mut ErrorList, namespace: &Value, path: &FieldPath<'_>) {
-    let (expected, detail) = match has(&namespace["metadata"], "deletionTimestamp") {
-        true => ("Terminating", "may only be 'Terminating' if `deletionTimestamp` is not empty"),
-        false => ("Active", "may only be 'Active' if `deletionTimestamp` is empty"),
-    };
+    let path = &path.child("status.Phase");
     let phase = text(&namespace["status"], "phase");
-    errors.ensure(&path.child("status.Phase"), phase, phase == expected, detail);
+    let is_deleted = has(&namespace["metadata"], "deletionTimestamp");
+    if is_deleted && phase != "Terminating" {
+        errors.invalid(path, phase, "may only be 'Terminating' if `deletionTimestamp` is not empty");
+    } else if !is_deleted && phase != "Active" {
+        errors.invalid(path, phase, "may only be 'Active' if `deletionTimestamp` is empty");
+    }
 }
 
 /// Validates a resource name in a PVC's status. `storage` is the only native resource allowed.

@@ -138,13 +138,15 @@ fn validate_topology_keys(errors: &mut ErrorList, driver: &Value, path: &FieldPa
 fn validate_drivers_update(new_spec: &Value, old_spec: &Value) -> Vec<FieldError> {
     let old_drivers: BTreeMap<_, _> =
         items(old_spec, "drivers").iter().map(|driver| (text(driver, "name"), driver)).collect();
-    let differs = |new: &&Value| {
-        old_drivers
-            .get(text(new, "name"))
-            .is_some_and(|old| ["nodeID", "topologyKeys"].iter().any(|key| new[*key] != old[*key]))
-    };
-    let changed = items(new_spec, "drivers").iter().filter(differs);
-    changed.map(|driver| FieldError::invalid("spec.drivers", driver.clone(), "field is immutable")).collect()
+
+    let mut errors = Vec::new();
+    for new in items(new_spec, "drivers") {
+        let Some(old) = old_drivers.get(text(new, "name")) else { continue };
+        if new["nodeID"] != old["nodeID"] || new["topologyKeys"] != old["topologyKeys"] {
+            errors.push(FieldError::invalid("spec.drivers", new.clone(), "field is immutable"));
+        }
+    }
+    errors
 }
 
 /// Validates the `parameters` of a storage class or volume attributes class: at most 512 entries and
@@ -152,14 +154,17 @@ fn validate_drivers_update(new_spec: &Value, old_spec: &Value) -> Vec<FieldError
 fn validate_parameters(errors: &mut ErrorList, parameters: &Value, path: &FieldPath<'_>) {
     const MAX_ENTRIES: usize = 512;
     const MAX_SIZE: usize = 256 * 1024;
-    let map = parameters.as_object().into_iter().flatten();
-    let size: usize = map.clone().map(|(key, value)| key.len() + value.as_str().map_or(0, str::len)).sum();
-    if map.clone().count() > MAX_ENTRIES {
-        return errors.add(FieldError::too_long(path, MAX_ENTRIES));
+
+    let Some(map) = parameters.as_object() else { return };
+    if map.len() > MAX_ENTRIES {
+        errors.add(FieldError::too_long(path, MAX_ENTRIES));
+        return;
     }
-    if map.clone().any(|(key, _)| key.is_empty()) {
+    if map.contains_key("") {
         errors.add(FieldError::invalid(path, "", "field can not be empty."));
     }
+
+    let size: usize = map.iter().map(|(key, value)| key.len() + value.as_str().map_or(0, str::len)).sum();
     if size > MAX_SIZE {
         errors.add(FieldError::too_long(path, MAX_SIZE));
     }

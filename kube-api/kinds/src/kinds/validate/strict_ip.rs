@@ -5,44 +5,42 @@ use std::net::IpAddr;
 
 use serde_json::Value;
 
-use super::FieldRule;
 use super::check::FieldConstraint::{Include, ReportAs, StrictFormat, When};
-use super::formats::{error_unless, parse_cidr, parse_ip};
+use super::formats::{error_unless, is_ipv4_mapped, parse_cidr, parse_ip};
+use super::{FieldConstraint, FieldRule};
 
-pub(super) const POD_SPEC: &[FieldRule] = &[
-    ("hostAliases[].ip", StrictFormat(validate_strict_ip)),
-    ("dnsConfig.nameservers[]", StrictFormat(validate_strict_ip)),
-];
+const STRICT_IP: FieldConstraint = StrictFormat(validate_strict_ip);
+const STRICT_CIDR: FieldConstraint = StrictFormat(validate_strict_cidr);
 
-const LOAD_BALANCER_STATUS: &[FieldRule] =
-    &[("status.loadBalancer.ingress[].ip", StrictFormat(validate_strict_ip))];
+pub(super) const POD_SPEC: &[FieldRule] =
+    &[("hostAliases[].ip", STRICT_IP), ("dnsConfig.nameservers[]", STRICT_IP)];
+
 const SERVICE: &[FieldRule] = &[
-    ("spec.clusterIPs[]|externalIPs[]", StrictFormat(validate_strict_ip)),
+    ("spec.clusterIPs[]|externalIPs[]", STRICT_IP),
     ("spec.loadBalancerSourceRanges[]", StrictFormat(|text| validate_strict_cidr(text.trim()))),
 ];
-const IP_BLOCK: &[FieldRule] = &[("ipBlock.cidr|except[]", StrictFormat(validate_strict_cidr))];
+const IP_BLOCK: &[FieldRule] = &[("ipBlock.cidr|except[]", STRICT_CIDR)];
 
-/// Returns a kind's strict IP rules: first for the object, then for status updates.
-pub(super) fn rules_for_kind(kind: &str) -> (&'static [FieldRule], &'static [FieldRule]) {
+/// Returns a kind's strict IP rules for the object.
+pub(super) fn object_rules(kind: &str) -> &'static [FieldRule] {
     match kind {
-        "Endpoints" => {
-            (&[("subsets[].addresses[]|notReadyAddresses[].ip", StrictFormat(validate_strict_ip))], &[])
-        }
-        "EndpointSlice" => (
-            &[(
-                "",
-                When(has_ip_address_type, &[("endpoints[].addresses[]", StrictFormat(validate_strict_ip))]),
-            )],
-            &[],
-        ),
-        "Ingress" => (&[], LOAD_BALANCER_STATUS),
+        "Endpoints" => &[("subsets[].addresses[]|notReadyAddresses[].ip", STRICT_IP)],
+        "EndpointSlice" => &[("", When(has_ip_address_type, &[("endpoints[].addresses[]", STRICT_IP)]))],
         "NetworkPolicy" => {
-            (&[("spec.ingress[].from[]", Include(IP_BLOCK)), ("spec.egress[].to[]", Include(IP_BLOCK))], &[])
+            &[("spec.ingress[].from[]", Include(IP_BLOCK)), ("spec.egress[].to[]", Include(IP_BLOCK))]
         }
-        "Node" => (&[("spec.podCIDRs[]", StrictFormat(validate_strict_cidr))], &[]),
-        "Pod" => (&[], &[("status.podIPs[]|hostIPs[].ip", ReportAs("", &StrictFormat(validate_strict_ip)))]),
-        "Service" => (SERVICE, LOAD_BALANCER_STATUS),
-        _ => (&[], &[]),
+        "Node" => &[("spec.podCIDRs[]", STRICT_CIDR)],
+        "Service" => SERVICE,
+        _ => &[],
+    }
+}
+
+/// Returns a kind's strict IP rules for status updates.
+pub(super) fn status_rules(kind: &str) -> &'static [FieldRule] {
+    match kind {
+        "Ingress" | "Service" => &[("status.loadBalancer.ingress[].ip", STRICT_IP)],
+        "Pod" => &[("status.podIPs[]|hostIPs[].ip", ReportAs("", &STRICT_IP))],
+        _ => &[],
     }
 }
 
@@ -51,23 +49,22 @@ fn has_ip_address_type(slice: &Value) -> bool {
 }
 
 fn validate_strict_ip(text: &str) -> Vec<String> {
-    match (text.parse::<IpAddr>(), parse_ip(text)) {
-        (Ok(found), _) => {
-            error_unless(found.to_canonical() == found, "must not be an IPv4-mapped IPv6 address")
-        }
-        (Err(_), lenient) => error_unless(lenient.is_none(), "must not have leading 0s"),
+    match text.parse::<IpAddr>() {
+        Ok(address) => error_unless(!is_ipv4_mapped(address), "must not be an IPv4-mapped IPv6 address"),
+        // Leading zeros are the only thing that `parse_ip` accepts and the standard parser rejects.
+        Err(_) => error_unless(parse_ip(text).is_none(), "must not have leading 0s"),
     }
 }
 
 fn validate_strict_cidr(text: &str) -> Vec<String> {
-    let Some((found, (start, length))) = parse_cidr(text).zip(text.split_once('/')) else {
-        return Vec::new();
-    };
-    if start.parse::<IpAddr>().is_err() || length != found.prefix_len().to_string() {
-        return error_unless(false, "must not have leading 0s in IP or prefix length");
+    let Some(range) = parse_cidr(text) else { return Vec::new() };
+    let Some((address, prefix_length)) = text.split_once('/') else { return Vec::new() };
+
+    if address.parse::<IpAddr>().is_err() || prefix_length != range.prefix_len().to_string() {
+        return vec!["must not have leading 0s in IP or prefix length".to_owned()];
     }
-    if found.addr().to_canonical() != found.addr() {
-        return error_unless(false, "must not have an IPv4-mapped IPv6 address");
+    if is_ipv4_mapped(range.addr()) {
+        return vec!["must not have an IPv4-mapped IPv6 address".to_owned()];
     }
-    error_unless(found == found.trunc(), "must not have bits set beyond the prefix length")
+    error_unless(range == range.trunc(), "must not have bits set beyond the prefix length")
 }

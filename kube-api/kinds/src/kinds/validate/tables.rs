@@ -104,20 +104,35 @@ impl KindValidator {
         status_changes: CompiledFieldRules::NONE,
     };
 
+    /// Compiles the rules of a built-in kind for a Kubernetes version and its feature gates.
     pub(in crate::kinds) fn builtin(gates: BehaviorGates, group: &str, kind: &str) -> Self {
         let group = group.split('.').next().unwrap_or(group);
-        let row = KINDS.iter().find(|row| (row.0, row.1) == (group, kind));
-        let (lines, status) = row.map(|row| (row.2, row.3)).unwrap_or_default();
-        let is_lax = UNQUALIFIED_FINALIZER_GROUPS.contains(&group) || (group, kind) == ("", "Event");
-        let (ips, status_ips) = strict_ip::rules_for_kind(kind);
-        let mut lines =
-            [if is_lax { &[] } else { FINALIZERS }, lines, &[("", Gated(StrictIPCIDRValidation, ips, &[]))]]
-                .concat();
-        lines.extend(versioned_pod_spec::rule_for(group, kind));
-        let status = [status, &[("", Gated(StrictIPCIDRValidation, status_ips, &[]))]].concat();
+        let mut object: Vec<FieldRule> = Vec::new();
+        let mut status: Vec<FieldRule> = Vec::new();
+
+        let is_core_event = group.is_empty() && kind == "Event";
+        if !UNQUALIFIED_FINALIZER_GROUPS.contains(&group) && !is_core_event {
+            object.extend_from_slice(FINALIZERS);
+        }
+
+        for &(row_group, row_kind, object_rules, status_rules) in KINDS {
+            if row_group == group && row_kind == kind {
+                object.extend_from_slice(object_rules);
+                status.extend_from_slice(status_rules);
+                break;
+            }
+        }
+
+        // The rules that depend on the version come last, so they do not move the other errors.
+        object.push(("", Gated(StrictIPCIDRValidation, strict_ip::object_rules(kind), &[])));
+        status.push(("", Gated(StrictIPCIDRValidation, strict_ip::status_rules(kind), &[])));
+        if let Some(rule) = versioned_pod_spec::rule_for(group, kind) {
+            object.push(rule);
+        }
+
         Self {
-            object: CompiledFieldRules::for_level(gates, &lines),
-            changes: CompiledFieldRules::for_update(gates, &lines),
+            object: CompiledFieldRules::for_level(gates, &object),
+            changes: CompiledFieldRules::for_update(gates, &object),
             status: CompiledFieldRules::for_level(gates, &status),
             status_changes: CompiledFieldRules::for_update(gates, &status),
         }
@@ -142,10 +157,8 @@ impl KindValidator {
     pub(in crate::kinds) fn validate_status_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
         let mut errors = self.status.validate_object(new, &Value::Null).0;
         if !errors.is_empty() {
-            errors = ratchet::subtract_existing_errors(
-                (new, errors),
-                (old, self.status.validate_object(old, &Value::Null).0),
-            );
+            let old_errors = self.status.validate_object(old, &Value::Null).0;
+            errors = ratchet::subtract_existing_errors((new, errors), (old, old_errors));
         }
         errors.extend(self.status_changes.validate_object(new, old).0);
         errors

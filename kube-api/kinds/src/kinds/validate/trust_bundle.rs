@@ -35,13 +35,12 @@ const BY_NAME: &[FieldRule] = &[
 const MAX_BYTES: usize = 1 << 20;
 
 fn validate_name_or_signer(errors: &mut ErrorList, source: &Value, path: &FieldPath<'_>) {
-    match (has(source, "name"), has(source, "signerName")) {
-        (false, false) => {
-            errors.add(FieldError::required(path, "either name or signerName must be specified"))
-        }
-        (name, signer) => {
-            errors.ensure(path, source, name != signer, "only one of name and signerName may be used")
-        }
+    let has_name = has(source, "name");
+    let has_signer = has(source, "signerName");
+    if has_name && has_signer {
+        errors.invalid(path, source, "only one of name and signerName may be used");
+    } else if !has_name && !has_signer {
+        errors.add(FieldError::required(path, "either name or signerName must be specified"));
     }
 }
 
@@ -66,24 +65,39 @@ fn validate_trust_anchors(errors: &mut ErrorList, spec: &Value, path: &FieldPath
     let bundle = text(spec, "trustBundle");
     let path = &path.child("trustBundle");
     if bundle.len() > MAX_BYTES {
-        return errors.add(FieldError::too_long(path, MAX_BYTES));
+        errors.add(FieldError::too_long(path, MAX_BYTES));
+        return;
     }
+
+    if let Some(detail) = trust_anchors_error(bundle) {
+        // Omit the trust bundle's PEM text from the error: it might contain a private key.
+        errors.invalid(path, "<value omitted>", &detail);
+    }
+}
+
+/// Returns the error message if `bundle` is not a non-empty list of distinct CA certificates in PEM.
+fn trust_anchors_error(bundle: &str) -> Option<String> {
     let mut seen = BTreeSet::new();
-    let error = Pem::iter_from_buffer(bundle.as_bytes()).enumerate().find_map(|(at, block)| {
-        let detail = match block {
-            Err(_) => "is malformed or has PEM block headers".to_owned(),
-            Ok(block) if block.label != "CERTIFICATE" => format!("has bad block type: {}", block.label),
-            Ok(block) => match block.parse_x509().map(|certificate| certificate.is_ca()) {
-                Err(_) => "does not parse as X.509".to_owned(),
-                Ok(false) => "does not have the CA bit set".to_owned(),
-                Ok(true) if seen.insert(block.contents) => return None,
-                Ok(true) => "is a duplicate trust anchor".to_owned(),
-            },
+    for (index, block) in Pem::iter_from_buffer(bundle.as_bytes()).enumerate() {
+        let Ok(block) = block else {
+            return Some(format!("entry {index} is malformed or has PEM block headers"));
         };
-        Some(format!("entry {at} {detail}"))
-    });
-    let error =
-        error.or_else(|| seen.is_empty().then(|| "at least one trust anchor must be provided".to_owned()));
-    // Omit the trust bundle's PEM text from the error: it might contain a private key.
-    errors.add_invalid(path, "<value omitted>", error.into_iter().collect());
+        if block.label != "CERTIFICATE" {
+            return Some(format!("entry {index} has bad block type: {}", block.label));
+        }
+        let Ok(is_ca) = block.parse_x509().map(|certificate| certificate.is_ca()) else {
+            return Some(format!("entry {index} does not parse as X.509"));
+        };
+        if !is_ca {
+            return Some(format!("entry {index} does not have the CA bit set"));
+        }
+        if !seen.insert(block.contents) {
+            return Some(format!("entry {index} is a duplicate trust anchor"));
+        }
+    }
+
+    if seen.is_empty() {
+        return Some("at least one trust anchor must be provided".to_owned());
+    }
+    None
 }

@@ -16,47 +16,63 @@ use super::{
 
 const REQUIRED: FieldConstraint = Required("");
 
-/// A volume source: its field name, its common rules, and its extra rules in a pod and in a PV.
-type VolumeSourceRules = (&'static str, &'static [FieldRule], [&'static [FieldRule]; 2]);
-const NO_EXTRA_RULES: [&[FieldRule]; 2] = [&[], &[]];
-const WITH_SECRET: [&[FieldRule]; 2] =
-    [&[("secretRef.name", REQUIRED)], &[("secretRef.name|namespace", REQUIRED)]];
-
-/// All volume sources, in the order in which upstream validates them.
-#[rustfmt::skip]
-const SOURCES: &[VolumeSourceRules] = &[
-    ("emptyDir", &[("sizeLimit", When(is_negative, &[("", INVALID_SIZE_LIMIT)]))], NO_EXTRA_RULES),
-    ("hostPath", &[("path", RequiredFormat(formats::no_backsteps)), ("type", OneOfIfSet(HOST_PATH_TYPES))], NO_EXTRA_RULES),
-    ("gitRepo", &[("repository", REQUIRED), ("directory", Format(formats::descending_path))], NO_EXTRA_RULES),
-    ("gcePersistentDisk", &[("", ReportAs("persistentDisk", &Include(&[("pdName", REQUIRED), PARTITION])))], NO_EXTRA_RULES),
-    ("awsElasticBlockStore", &[("volumeID", REQUIRED), PARTITION], NO_EXTRA_RULES),
-    ("secret", &[("secretName", REQUIRED), MODE, ("items[]", With(volume::validate_key_to_path))], NO_EXTRA_RULES),
-    ("nfs", &[("server|path", REQUIRED), ("path", StrictFormat(validate_absolute_path))], NO_EXTRA_RULES),
-    ("iscsi", ISCSI, [&[], &[("secretRef.name", REQUIRED)]]),
-    ("glusterfs", &[("endpoints|path", REQUIRED), ("endpointsNamespace", StrictFormat(names::dns1123_label))], NO_EXTRA_RULES),
-    ("flocker", FLOCKER, NO_EXTRA_RULES),
-    ("persistentVolumeClaim", &[("claimName", REQUIRED)], NO_EXTRA_RULES),
-    ("rbd", &[("monitors|image", REQUIRED)], NO_EXTRA_RULES),
-    ("cinder", &[("volumeID", REQUIRED)], WITH_SECRET),
-    ("cephfs", &[("monitors", REQUIRED)], NO_EXTRA_RULES),
-    ("quobyte", &[("registry", Required(HOST_PORT_PAIRS_MESSAGE)), ("registry", Format(validate_host_port_pairs)), ("tenant", MaxBytes(64)), ("volume", REQUIRED)], NO_EXTRA_RULES),
-    ("downwardAPI", &[MODE, ("", With(volume::validate_downward_api_volume))], NO_EXTRA_RULES),
-    ("fc", FIBRE_CHANNEL, NO_EXTRA_RULES),
-    ("flexVolume", &[("driver", REQUIRED), ("options[]", With(validate_flex_option))], NO_EXTRA_RULES),
-    ("configMap", &[("name", REQUIRED), MODE, ("items[]", With(volume::validate_key_to_path))], NO_EXTRA_RULES),
-    ("azureFile", &[("secretName|shareName", REQUIRED), ("secretNamespace", When(Value::is_string, &[("", REQUIRED)]))], NO_EXTRA_RULES),
-    ("vsphereVolume", &[("volumePath", REQUIRED)], NO_EXTRA_RULES),
-    ("photonPersistentDisk", &[("pdID", REQUIRED)], NO_EXTRA_RULES),
-    ("portworxVolume", &[("volumeID", REQUIRED)], NO_EXTRA_RULES),
-    ("azureDisk", AZURE_DISK, NO_EXTRA_RULES),
-    ("storageos", STORAGE_OS, WITH_SECRET),
-    ("projected", &[MODE, ("", With(volume::validate_projected_volume))], NO_EXTRA_RULES),
-    ("scaleIO", &[("gateway|system|volumeName", REQUIRED)], NO_EXTRA_RULES),
-    ("local", &[("path", RequiredFormat(formats::no_backsteps))], NO_EXTRA_RULES),
-    ("csi", &[("driver", storage::DRIVER_NAME)], [&[("nodePublishSecretRef.name", SECRET_NAME)], PERSISTENT_CSI]),
-    ("ephemeral", &[("volumeClaimTemplate", REQUIRED), ("volumeClaimTemplate", With(pvc::validate_claim_template))], NO_EXTRA_RULES),
-    ("image", &[("pullPolicy", OneOfIfSet(&["Always", "IfNotPresent", "Never"]))], NO_EXTRA_RULES),
+/// All volume sources by field name, with the rules that pods and PVs share, in the order in which upstream
+/// validates them.
+const SOURCES: &[(&str, &[FieldRule])] = &[
+    ("emptyDir", &[("sizeLimit", When(is_negative, &[("", INVALID_SIZE_LIMIT)]))]),
+    ("hostPath", &[("path", RequiredFormat(formats::no_backsteps)), ("type", OneOfIfSet(HOST_PATH_TYPES))]),
+    ("gitRepo", &[("repository", REQUIRED), ("directory", Format(formats::descending_path))]),
+    ("gcePersistentDisk", &[("", ReportAs("persistentDisk", &Include(&[("pdName", REQUIRED), PARTITION])))]),
+    ("awsElasticBlockStore", &[("volumeID", REQUIRED), PARTITION]),
+    ("secret", &[("secretName", REQUIRED), MODE, ("items[]", With(volume::validate_key_to_path))]),
+    ("nfs", &[("server|path", REQUIRED), ("path", StrictFormat(formats::absolute_path))]),
+    ("iscsi", ISCSI),
+    (
+        "glusterfs",
+        &[("endpoints|path", REQUIRED), ("endpointsNamespace", StrictFormat(names::dns1123_label))],
+    ),
+    ("flocker", FLOCKER),
+    ("persistentVolumeClaim", &[("claimName", REQUIRED)]),
+    ("rbd", &[("monitors|image", REQUIRED)]),
+    ("cinder", &[("volumeID", REQUIRED)]),
+    ("cephfs", &[("monitors", REQUIRED)]),
+    ("quobyte", QUOBYTE),
+    ("downwardAPI", &[MODE, ("", With(volume::validate_downward_api_volume))]),
+    ("fc", FIBRE_CHANNEL),
+    ("flexVolume", &[("driver", REQUIRED), ("options[]", With(validate_flex_option))]),
+    ("configMap", &[("name", REQUIRED), MODE, ("items[]", With(volume::validate_key_to_path))]),
+    ("azureFile", AZURE_FILE),
+    ("vsphereVolume", &[("volumePath", REQUIRED)]),
+    ("photonPersistentDisk", &[("pdID", REQUIRED)]),
+    ("portworxVolume", &[("volumeID", REQUIRED)]),
+    ("azureDisk", AZURE_DISK),
+    ("storageos", STORAGE_OS),
+    ("projected", &[MODE, ("", With(volume::validate_projected_volume))]),
+    ("scaleIO", &[("gateway|system|volumeName", REQUIRED)]),
+    ("local", &[("path", RequiredFormat(formats::no_backsteps))]),
+    ("csi", &[("driver", storage::DRIVER_NAME)]),
+    ("ephemeral", EPHEMERAL),
+    ("image", &[("pullPolicy", OneOfIfSet(&["Always", "IfNotPresent", "Never"]))]),
 ];
+
+/// Returns the additional rules for a source in a pod.
+fn pod_rules(source: &str) -> &'static [FieldRule] {
+    match source {
+        "cinder" | "storageos" => &[("secretRef.name", REQUIRED)],
+        "csi" => &[("nodePublishSecretRef.name", SECRET_NAME)],
+        _ => &[],
+    }
+}
+
+/// Returns the additional rules for a source in a `PersistentVolume`.
+fn persistent_volume_rules(source: &str) -> &'static [FieldRule] {
+    match source {
+        "iscsi" => &[("secretRef.name", REQUIRED)],
+        "cinder" | "storageos" => &[("secretRef.name|namespace", REQUIRED)],
+        "csi" => PERSISTENT_CSI,
+        _ => &[],
+    }
+}
 
 const MODE: FieldRule = ("defaultMode", With(volume::validate_file_mode));
 const INVALID_SIZE_LIMIT: FieldConstraint = Forbidden("SizeLimit field must be a valid resource quantity");
@@ -74,13 +90,7 @@ const ISCSI: &[FieldRule] = &[
     ("targetPortal", REQUIRED),
     ("iqn", RequiredFormat(validate_iscsi_name)),
     ("lun", InRange(0, 255)),
-    (
-        "",
-        When(
-            |it| is_true(it, "chapAuthDiscovery") || is_true(it, "chapAuthSession"),
-            &[("secretRef", When(Value::is_null, &[("", REQUIRED)]))],
-        ),
-    ),
+    ("", When(uses_chap, &[("secretRef", When(Value::is_null, &[("", REQUIRED)]))])),
     ("initiatorName", ReportAs("initiatorname", &StrictFormat(validate_iscsi_name))),
 ];
 const FLOCKER: &[FieldRule] = &[
@@ -88,14 +98,22 @@ const FLOCKER: &[FieldRule] = &[
     ("", With(validate_single_dataset)),
     ("datasetName", Format(|name| formats::error_unless(!name.contains('/'), "must not contain '/'"))),
 ];
+const QUOBYTE: &[FieldRule] = &[
+    ("registry", Required(HOST_PORT_PAIRS_MESSAGE)),
+    ("registry", Format(validate_host_port_pairs)),
+    ("tenant", MaxBytes(64)),
+    ("volume", REQUIRED),
+];
 const FIBRE_CHANNEL: &[FieldRule] = &[
-    ("", When(|it| !has(it, "wwids"), &[("targetWWNs", NO_TARGET)])),
-    ("", When(|it| has(it, "wwids"), &[("targetWWNs", TWO_TARGETS)])),
-    ("", When(|it| has(it, "targetWWNs"), &[("lun", NO_LUN), ("lun", InRange(0, 255))])),
+    ("", When(|source| !has(source, "wwids"), &[("targetWWNs", NO_TARGET)])),
+    ("", When(|source| has(source, "wwids"), &[("targetWWNs", TWO_TARGETS)])),
+    ("", When(|source| has(source, "targetWWNs"), &[("lun", NO_LUN), ("lun", InRange(0, 255))])),
 ];
 const NO_TARGET: FieldConstraint = Required("must specify either targetWWNs or wwids, but not both");
 const TWO_TARGETS: FieldConstraint = Invalid("targetWWNs and wwids can not be specified simultaneously");
 const NO_LUN: FieldConstraint = Required("lun is required if targetWWNs is specified");
+const AZURE_FILE: &[FieldRule] =
+    &[("secretName|shareName", REQUIRED), ("secretNamespace", When(Value::is_string, &[("", REQUIRED)]))];
 const AZURE_DISK: &[FieldRule] = &[
     ("diskName|diskURI", REQUIRED),
     ("cachingMode", OneOfIfSet(&["None", "ReadOnly", "ReadWrite"])),
@@ -106,56 +124,67 @@ const STORAGE_OS: &[FieldRule] = &[
     ("volumeName", RequiredFormat(names::dns1123_label)),
     ("volumeNamespace", Format(names::dns1123_label)),
 ];
+const EPHEMERAL: &[FieldRule] =
+    &[("volumeClaimTemplate", REQUIRED), ("volumeClaimTemplate", With(pvc::validate_claim_template))];
 
 const HOST_PATH_TYPES: &[&str] =
     &["", "BlockDevice", "CharDevice", "Directory", "DirectoryOrCreate", "File", "FileOrCreate", "Socket"];
 
-fn validate_absolute_path(path: &str) -> Vec<String> {
-    formats::error_unless(path.starts_with('/'), "must be an absolute path")
+/// Validates the source of a pod's volume.
+pub(super) fn validate_pod_volume_source(errors: &mut ErrorList, volume: &Value, path: &FieldPath<'_>) {
+    static TABLE: LazyLock<Vec<CompiledSource>> = LazyLock::new(|| compile_sources(pod_rules));
+
+    // Fast path: most volumes have only a name and one source field, so the others need no lookup.
+    let only_field = only_source_field(volume);
+    let candidates = TABLE.iter().filter(|source| only_field.is_none_or(|field| field == source.field));
+    validate_single_source(errors, volume, path, candidates);
 }
 
-/// Validates the source of a pod's volume. If `only` is set, only that source field is considered.
-pub(super) fn validate_pod_volume_source(
-    errors: &mut ErrorList,
-    volume: &Value,
-    path: &FieldPath<'_>,
-    only: Option<&str>,
-) {
-    static TABLE: LazyLock<Vec<(&str, CompiledFieldRules)>> = LazyLock::new(|| compile_source_checks(0));
-    validate_single_source(
-        errors,
-        volume,
-        path,
-        TABLE.iter().filter(|(name, _)| only.is_none_or(|only| only == *name)),
-    );
+/// Returns a volume's field other than `name`, if it has exactly one.
+fn only_source_field(volume: &Value) -> Option<&str> {
+    let mut fields = volume.as_object()?.keys().filter(|key| *key != "name");
+    match (fields.next(), fields.next()) {
+        (Some(field), None) => Some(field.as_str()),
+        _ => None,
+    }
 }
 
 /// Validates the source of a `PersistentVolume`.
 pub(super) fn validate_persistent_volume_source(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
-    static TABLE: LazyLock<Vec<(&str, CompiledFieldRules)>> = LazyLock::new(|| compile_source_checks(1));
+    static TABLE: LazyLock<Vec<CompiledSource>> = LazyLock::new(|| compile_sources(persistent_volume_rules));
     validate_single_source(errors, spec, path, TABLE.iter());
 }
 
-fn compile_source_checks(column: usize) -> Vec<(&'static str, CompiledFieldRules)> {
+struct CompiledSource {
+    field: &'static str,
+    rules: CompiledFieldRules,
+}
+
+fn compile_sources(extra_rules: fn(&str) -> &'static [FieldRule]) -> Vec<CompiledSource> {
     SOURCES
         .iter()
-        .map(|(name, lines, own)| (*name, CompiledFieldRules::new(&[*lines, own[column]].concat())))
+        .map(|&(field, shared_rules)| {
+            let rules = [shared_rules, extra_rules(field)].concat();
+            CompiledSource { field, rules: CompiledFieldRules::new(&rules) }
+        })
         .collect()
 }
 
+/// Validates the first of `candidates` that `parent` sets, and rejects any others.
 fn validate_single_source(
     errors: &mut ErrorList,
     parent: &Value,
     path: &FieldPath<'_>,
-    sources: impl Iterator<Item = &'static (&'static str, CompiledFieldRules)>,
+    candidates: impl Iterator<Item = &'static CompiledSource>,
 ) {
-    let mut present = sources.filter(|(name, _)| has(parent, name));
+    let mut present = candidates.filter(|source| has(parent, source.field));
     match present.next() {
-        Some((name, checks)) => checks.apply(errors, &parent[*name], &path.child(name)),
+        Some(source) => source.rules.apply(errors, &parent[source.field], &path.child(source.field)),
         None => errors.add(FieldError::required(path, "must specify a volume type")),
     }
-    for (name, _) in present {
-        errors.add(FieldError::forbidden(path.child(name), "may not specify more than 1 volume type"));
+    for source in present {
+        errors
+            .add(FieldError::forbidden(path.child(source.field), "may not specify more than 1 volume type"));
     }
 }
 
@@ -163,29 +192,46 @@ fn is_negative(amount: &Value) -> bool {
     amount.as_str().is_some_and(|amount| amount.starts_with('-'))
 }
 
+fn uses_chap(iscsi: &Value) -> bool {
+    is_true(iscsi, "chapAuthDiscovery") || is_true(iscsi, "chapAuthSession")
+}
+
 fn validate_iscsi_name(name: &str) -> Vec<String> {
-    let is_id = |digits: usize| {
-        name.get(4..).is_some_and(|id| id.len() == digits && id.bytes().all(|b| b.is_ascii_alphanumeric()))
-    };
+    const EUI_DIGITS: usize = 16;
+    const NAA_DIGITS: usize = 32;
+
     let is_valid = match name.get(..3) {
         Some("iqn") => is_iscsi_qualified_name(name),
-        Some("eui") => is_id(16),
-        Some("naa") => is_id(32),
+        Some("eui") => has_iscsi_id(name, EUI_DIGITS),
+        Some("naa") => has_iscsi_id(name, NAA_DIGITS),
         _ => return vec!["must be valid format starting with iqn, eui, or naa".to_owned()],
     };
     formats::error_unless(is_valid, "must be valid format")
 }
 
+/// Whether `name` has exactly `digits` alphanumeric characters after a prefix such as `eui.`.
+fn has_iscsi_id(name: &str, digits: usize) -> bool {
+    let Some(id) = name.get("eui.".len()..) else { return false };
+    id.len() == digits && id.bytes().all(|byte| byte.is_ascii_alphanumeric())
+}
+
 /// Whether `name` has the form `iqn.YYYY-MM.AUTHORITY:TARGET`.
 fn is_iscsi_qualified_name(name: &str) -> bool {
-    let parts = name.strip_prefix("iqn.").and_then(|rest| rest.split_once('.'));
-    let Some((date, rest)) = parts else { return false };
-    let (authority, target) = rest.split_once(':').unwrap_or_default();
-    date.bytes().map(|b| if b.is_ascii_digit() { b'0' } else { b }).eq("0000-00".bytes())
+    let Some(rest) = name.strip_prefix("iqn.") else { return false };
+    let Some((date, rest)) = rest.split_once('.') else { return false };
+    let Some((year, month)) = date.split_once('-') else { return false };
+    let Some((authority, target)) = rest.split_once(':') else { return false };
+
+    is_digits(year, 4)
+        && is_digits(month, 2)
         && !authority.is_empty()
-        && authority.bytes().all(|b| b.is_ascii_alphanumeric() || b"-.".contains(&b))
+        && authority.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte))
         && !target.is_empty()
         && !target.contains(|c: char| c.is_ascii_whitespace() || ",;*&$|".contains(c))
+}
+
+fn is_digits(text: &str, count: usize) -> bool {
+    text.len() == count && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// Validates the length of the iSCSI interface name that a volume with an `initiatorName` gets on its node.
@@ -196,18 +242,22 @@ pub(super) fn validate_iscsi_interface_name(
     path: &FieldPath<'_>,
 ) {
     let source = &volume["iscsi"];
-    let is_valid = !has(source, "initiatorName") || name.len() + text(source, "targetPortal").len() < 64;
-    let detail = "Total length of <volume name>:<iscsi.targetPortal> must be under 64 characters if \
-        iscsi.initiatorName is specified.";
-    errors.ensure(path, name, is_valid, detail);
+    if has(source, "initiatorName") && name.len() + text(source, "targetPortal").len() >= 64 {
+        let detail = "Total length of <volume name>:<iscsi.targetPortal> must be under 64 characters if \
+            iscsi.initiatorName is specified.";
+        errors.invalid(path, name, detail);
+    }
 }
 
 fn validate_flex_option(errors: &mut ErrorList, _: &Value, path: &FieldPath<'_>) {
     let key = path.map_key();
     let domain = key.split('/').next().unwrap_or(key).to_lowercase();
-    let is_reserved =
-        domain.rsplit('.').take(2).eq(["io", "k8s"]) || domain.rsplit('.').take(2).eq(["io", "kubernetes"]);
-    errors.ensure(path, key, !is_reserved, "kubernetes.io and k8s.io namespaces are reserved");
+
+    // The leading dot makes one suffix match both a domain and its subdomains.
+    let dotted = format!(".{domain}");
+    if dotted.ends_with(".k8s.io") || dotted.ends_with(".kubernetes.io") {
+        errors.invalid(path, key, "kubernetes.io and k8s.io namespaces are reserved");
+    }
 }
 
 fn validate_host_port_pairs(list: &str) -> Vec<String> {
@@ -215,17 +265,20 @@ fn validate_host_port_pairs(list: &str) -> Vec<String> {
 }
 
 fn validate_single_dataset(errors: &mut ErrorList, source: &Value, path: &FieldPath<'_>) {
-    let both = has(source, "datasetName") && has(source, "datasetUUID");
-    errors.ensure(path, "resource", !both, "datasetName and datasetUUID can not be specified simultaneously");
+    if has(source, "datasetName") && has(source, "datasetUUID") {
+        errors.invalid(path, "resource", "datasetName and datasetUUID can not be specified simultaneously");
+    }
 }
 
 fn validate_disk_uri(errors: &mut ErrorList, disk: &Value, path: &FieldPath<'_>) {
     const MANAGED: &str =
         "/subscriptions/{sub-id}/resourcegroups/{group-name}/providers/microsoft.compute/disks/{disk-id}";
     const BLOB: &str = "https://{account-name}.blob.core.windows.net/{container-name}/{disk-name}.vhd";
-    let (start, form) =
+
+    let uri = text(disk, "diskURI");
+    let (prefix, form) =
         if disk["kind"] == "Managed" { ("/subscriptions/", MANAGED) } else { ("https://", BLOB) };
-    if !text(disk, "diskURI").starts_with(start) {
-        errors.add(FieldError::not_supported(path.child("diskURI"), text(disk, "diskURI"), &[form]));
+    if !uri.starts_with(prefix) {
+        errors.add(FieldError::not_supported(path.child("diskURI"), uri, &[form]));
     }
 }

@@ -3,30 +3,29 @@
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::{ErrorList, FieldPath, JsonLookupExt, each, is_true, names, text};
+use super::container::all_containers;
+use super::{ErrorList, FieldPath, JsonLookupExt, is_true, names, text};
 
-/// The maximum lengths of a GMSA credential spec, a domain and a user name, in bytes.
-const MAX_CREDENTIALS: usize = 64 * 1024;
-const MAX_DOMAIN: usize = 255;
-const MAX_USER: usize = 104;
+const MAX_CREDENTIAL_SPEC_BYTES: usize = 64 * 1024;
+const MAX_DOMAIN_BYTES: usize = 255;
+const MAX_USER_BYTES: usize = 104;
 
 /// Validates the `windowsOptions` of a security context.
 pub(super) fn validate_windows_options(errors: &mut ErrorList, options: &Value, path: &FieldPath<'_>) {
-    let given = |key: &str| options.field(key).and_then(Value::as_str);
-    if let Some(name) = given("gmsaCredentialSpecName") {
+    if let Some(name) = options["gmsaCredentialSpecName"].as_str() {
         errors.check_format(path, "gmsaCredentialSpecName", name, names::dns1123_subdomain);
     }
-    if let Some(credentials) = given("gmsaCredentialSpec") {
-        let path = path.child("gmsaCredentialSpec");
+
+    if let Some(credentials) = options["gmsaCredentialSpec"].as_str() {
+        let path = &path.child("gmsaCredentialSpec");
         if credentials.is_empty() {
-            let detail = "gmsaCredentialSpec cannot be an empty string";
-            errors.add(FieldError::invalid(path, credentials, detail));
-        } else if credentials.len() > MAX_CREDENTIALS {
-            let detail = "gmsaCredentialSpec size must be under 64 KiB";
-            errors.add(FieldError::invalid(path, credentials, detail));
+            errors.invalid(path, credentials, "gmsaCredentialSpec cannot be an empty string");
+        } else if credentials.len() > MAX_CREDENTIAL_SPEC_BYTES {
+            errors.invalid(path, credentials, "gmsaCredentialSpec size must be under 64 KiB");
         }
     }
-    if let Some(name) = given("runAsUserName") {
+
+    if let Some(name) = options["runAsUserName"].as_str() {
         for detail in validate_run_as_user_name(name) {
             errors.add(FieldError::invalid(path.child("runAsUserName"), name, detail));
         }
@@ -41,31 +40,43 @@ fn validate_run_as_user_name(name: &str) -> Vec<&'static str> {
     if name.contains(|c: char| c.is_ascii_control()) {
         return vec!["runAsUserName cannot contain control characters"];
     }
-    let (domain, user) = name.split_once('\\').map_or((None, name), |(domain, user)| (Some(domain), user));
-    if user.contains('\\') {
-        return vec!["runAsUserName cannot contain more than one backslash"];
+
+    match name.split_once('\\') {
+        None => user_errors(name),
+        Some((_, user)) if user.contains('\\') => {
+            vec!["runAsUserName cannot contain more than one backslash"]
+        }
+        Some((domain, user)) => [domain_errors(domain), user_errors(user)].concat(),
     }
-    let faults = [
-        (
-            domain.is_some_and(|domain| domain.len() > MAX_DOMAIN),
-            "runAsUserName's Domain length must be under 256 characters",
-        ),
-        (
-            domain.is_some_and(|domain| !is_net_bios(domain) && !is_dns(domain)),
-            "runAsUserName's Domain doesn't match the NetBios nor the DNS format",
-        ),
-        (user.is_empty(), "runAsUserName's User cannot be empty"),
-        (user.len() > MAX_USER, "runAsUserName's User length must not be longer than 104 characters"),
-        (
-            !user.is_empty() && user.chars().all(|c| matches!(c, '.' | ' ')),
-            "runAsUserName's User cannot contain only periods or spaces",
-        ),
-        (
-            user.contains(|c: char| "\"/\\:;|=,+*?<>@[]".contains(c)),
-            "runAsUserName's User cannot contain the following characters: \"/\\:;|=,+*?<>@[]",
-        ),
-    ];
-    faults.into_iter().filter(|(wrong, _)| *wrong).map(|(_, detail)| detail).collect()
+}
+
+fn domain_errors(domain: &str) -> Vec<&'static str> {
+    let mut messages = Vec::new();
+    if domain.len() > MAX_DOMAIN_BYTES {
+        messages.push("runAsUserName's Domain length must be under 256 characters");
+    }
+    if !is_net_bios(domain) && !is_dns(domain) {
+        messages.push("runAsUserName's Domain doesn't match the NetBios nor the DNS format");
+    }
+    messages
+}
+
+fn user_errors(user: &str) -> Vec<&'static str> {
+    if user.is_empty() {
+        return vec!["runAsUserName's User cannot be empty"];
+    }
+
+    let mut messages = Vec::new();
+    if user.len() > MAX_USER_BYTES {
+        messages.push("runAsUserName's User length must not be longer than 104 characters");
+    }
+    if user.chars().all(|c| matches!(c, '.' | ' ')) {
+        messages.push("runAsUserName's User cannot contain only periods or spaces");
+    }
+    if user.contains(|c: char| "\"/\\:;|=,+*?<>@[]".contains(c)) {
+        messages.push("runAsUserName's User cannot contain the following characters: \"/\\:;|=,+*?<>@[]");
+    }
+    messages
 }
 
 fn is_net_bios(domain: &str) -> bool {
@@ -83,23 +94,18 @@ fn is_dns(domain: &str) -> bool {
     })
 }
 
-fn all_containers<'v, 'p>(
-    spec: &'v Value,
-    path: &'p FieldPath<'p>,
-) -> impl Iterator<Item = (FieldPath<'p>, &'v Value)> {
-    let lists = ["initContainers", "containers", "ephemeralContainers"];
-    lists.into_iter().flat_map(move |list| each(spec, path, list))
+/// Returns the `hostProcess` option of a pod spec or container.
+fn host_process(parent: &Value) -> Option<bool> {
+    parent.at("/securityContext/windowsOptions/hostProcess")?.as_bool()
 }
 
 /// Validates `hostProcess`: it must apply to all of a pod's containers or to none, and it requires `hostNetwork`.
 pub(super) fn validate_host_process(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
-    let host_process_of =
-        |parent: &Value| parent.at("/securityContext/windowsOptions/hostProcess")?.as_bool();
-    let pod_value = host_process_of(spec);
-    let mut any = false;
-    let mut all = true;
+    let pod_value = host_process(spec);
+    let mut has_host_process_container = false;
+    let mut has_other_container = false;
     for (path, container) in all_containers(spec, path) {
-        let container_value = host_process_of(container);
+        let container_value = host_process(container);
         if let (Some(pod), Some(container_value)) = (pod_value, container_value)
             && pod != container_value
         {
@@ -107,14 +113,19 @@ pub(super) fn validate_host_process(errors: &mut ErrorList, spec: &Value, path: 
             let path = path.child("securityContext.windowsOptions.hostProcess");
             errors.add(FieldError::invalid(path, container_value, detail));
         }
-        let on_host = container_value.or(pod_value) == Some(true);
-        any = any || on_host;
-        all = all && on_host;
+
+        // A container without a value of its own inherits the pod's.
+        if container_value.or(pod_value) == Some(true) {
+            has_host_process_container = true;
+        } else {
+            has_other_container = true;
+        }
     }
-    if !any {
+
+    if !has_host_process_container {
         return;
     }
-    if !all {
+    if has_other_container {
         let detail =
             "If pod contains any hostProcess containers then all containers must be HostProcess containers";
         errors.add(FieldError::invalid(path, "", detail));
@@ -160,35 +171,45 @@ const LINUX_FORBIDDEN_FIELDS: [&str; 1] = ["securityContext.windowsOptions"];
 /// Validates `spec.os`, and rejects fields that the named operating system does not support.
 pub(super) fn validate_pod_os(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
     let Some(os) = spec.field("os") else { return };
-    let (pod_fields, of_containers, detail): (&[&str], &[&str], _) = match text(os, "name") {
-        "" => return errors.add(FieldError::required(path.child("os.name"), "")),
-        "linux" => (
-            &LINUX_FORBIDDEN_FIELDS,
-            &LINUX_FORBIDDEN_FIELDS,
-            "windows options cannot be set for a linux pod",
-        ),
-        "windows" => (
-            &WINDOWS_FORBIDDEN_POD_FIELDS,
-            &WINDOWS_FORBIDDEN_CONTAINER_FIELDS,
-            "cannot be set for a windows pod",
-        ),
-        other => {
-            let systems = ["linux", "windows"];
-            return errors.add(FieldError::not_supported(path.child("os"), other, &systems));
+    match text(os, "name") {
+        "linux" => {
+            let detail = "windows options cannot be set for a linux pod";
+            forbid_fields(errors, spec, path, &LINUX_FORBIDDEN_FIELDS, detail);
+            for (path, container) in all_containers(spec, path) {
+                forbid_fields(errors, container, &path, &LINUX_FORBIDDEN_FIELDS, detail);
+            }
         }
-    };
-    let mut forbid = |parent: &Value, path: &FieldPath<'_>, fields: &[&str]| {
-        for field in fields.iter().filter(|field| is_field_set(parent, field)) {
-            errors.add(FieldError::forbidden(path.child(field), detail));
+        "windows" => {
+            let detail = "cannot be set for a windows pod";
+            forbid_fields(errors, spec, path, &WINDOWS_FORBIDDEN_POD_FIELDS, detail);
+            for (path, container) in all_containers(spec, path) {
+                forbid_fields(errors, container, &path, &WINDOWS_FORBIDDEN_CONTAINER_FIELDS, detail);
+            }
         }
-    };
-    forbid(spec, path, pod_fields);
-    all_containers(spec, path).for_each(|(path, container)| forbid(container, &path, of_containers));
+        "" => errors.add(FieldError::required(path.child("os.name"), "")),
+        other => errors.add(FieldError::not_supported(path.child("os"), other, &["linux", "windows"])),
+    }
 }
 
+fn forbid_fields(
+    errors: &mut ErrorList,
+    parent: &Value,
+    path: &FieldPath<'_>,
+    fields: &[&str],
+    detail: &str,
+) {
+    for field in fields {
+        if is_field_set(parent, field) {
+            errors.add(FieldError::forbidden(path.child(field), detail));
+        }
+    }
+}
+
+/// Whether the field at a dotted path is set.
 fn is_field_set(parent: &Value, field: &str) -> bool {
     match field.split('.').try_fold(parent, |parent, name| parent.field(name)) {
         None | Some(Value::Null) => false,
+        // These two are not pointers upstream, so `false` is the same as unset.
         Some(Value::Bool(false)) => !matches!(field, "hostPID" | "hostIPC"),
         Some(Value::Array(list)) => !list.is_empty(),
         Some(_) => true,

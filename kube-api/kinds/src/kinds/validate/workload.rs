@@ -4,8 +4,10 @@ use kube_api_schema::field::{FieldError, not_supported_struct};
 use serde_json::Value;
 
 use super::check::FieldConstraint::{Immutable, Object};
+use super::selector::report_label_mismatch;
 use super::{
-    ErrorList, FieldPath, FieldRule, JsonLookupExt, SPEC, formats, pod, text, validate_workload_selector,
+    ErrorList, FieldPath, FieldRule, JsonLookupExt, SPEC, WorkloadKind, entries, formats, number, pod, text,
+    validate_workload_selector,
 };
 
 pub(super) const REPLICA_SET: &[FieldRule] =
@@ -45,7 +47,7 @@ fn validate_replica_set(object: &Value) -> Vec<FieldError> {
     errors.nonnegative(spec, SPEC, "replicas");
     errors.nonnegative(spec, SPEC, "minReadySeconds");
     // Upstream's error message says "deployment" for a `ReplicaSet` too.
-    validate_workload_selector(&mut errors, spec, "deployment");
+    validate_workload_selector(&mut errors, spec, WorkloadKind::Deployment);
     validate_long_running_template(&mut errors, spec, "ReplicaSet", &[]);
     errors.0
 }
@@ -54,15 +56,16 @@ fn validate_deployment(object: &Value) -> Vec<FieldError> {
     let mut errors = ErrorList::default();
     let spec = spec(object);
     errors.nonnegative(spec, SPEC, "replicas");
-    validate_workload_selector(&mut errors, spec, "deployment");
+    validate_workload_selector(&mut errors, spec, WorkloadKind::Deployment);
     validate_long_running_template(&mut errors, spec, "ReplicaSet", &[]);
-    validate_deployment_strategy(&mut errors, spec.get("strategy").unwrap_or(&Value::Null));
+    validate_deployment_strategy(&mut errors, &spec["strategy"]);
+
     errors.nonnegative(spec, SPEC, "minReadySeconds");
     errors.nonnegative(spec, SPEC, "revisionHistoryLimit");
     errors.nonnegative(spec, SPEC, "progressDeadlineSeconds");
-    let deadline = spec.get("progressDeadlineSeconds").and_then(Value::as_i64);
-    let ready = spec.get("minReadySeconds").and_then(Value::as_i64).unwrap_or_default();
-    if let Some(deadline) = deadline.filter(|d| *d <= ready) {
+    if let Some(deadline) = number(spec, "progressDeadlineSeconds")
+        && deadline <= number(spec, "minReadySeconds").unwrap_or_default()
+    {
         let detail = "must be greater than minReadySeconds";
         errors.add(FieldError::invalid("spec.progressDeadlineSeconds", deadline, detail));
     }
@@ -98,19 +101,24 @@ fn validate_deployment_strategy(errors: &mut ErrorList, strategy: &Value) {
 }
 
 fn validate_rolling_update(errors: &mut ErrorList, rolling: &Value, path: &FieldPath<'_>) {
-    let at = |key: &str| rolling.get(key).cloned().unwrap_or_else(|| 0.into());
-    for key in ["maxUnavailable", "maxSurge"] {
-        validate_int_or_percent(errors, &at(key), &path.child(key));
+    let unavailable = field_or_zero(rolling, "maxUnavailable");
+    let unavailable_path = &path.child("maxUnavailable");
+    let surge = field_or_zero(rolling, "maxSurge");
+    validate_int_or_percent(errors, &unavailable, unavailable_path);
+    validate_int_or_percent(errors, &surge, &path.child("maxSurge"));
+
+    // With both at zero, a rollout could neither add nor remove a pod.
+    if int_or_percent_value(&unavailable) == 0 && int_or_percent_value(&surge) == 0 {
+        errors.invalid(unavailable_path, &unavailable, "may not be 0 when `maxSurge` is 0");
     }
-    let unavailable = at("maxUnavailable");
-    let path = path.child("maxUnavailable");
-    if int_or_percent_value(&unavailable) == 0 && int_or_percent_value(&at("maxSurge")) == 0 {
-        let detail = "may not be 0 when `maxSurge` is 0";
-        errors.add(FieldError::invalid(path, unavailable.clone(), detail));
-    }
-    validate_at_most_100_percent(errors, &unavailable, &path);
+    validate_at_most_100_percent(errors, &unavailable, unavailable_path);
 }
 
+fn field_or_zero(object: &Value, key: &str) -> Value {
+    object.get(key).cloned().unwrap_or_else(|| 0.into())
+}
+
+/// Returns the number in an integer or a percentage, or 0 if it is malformed.
 pub(super) fn int_or_percent_value(value: &Value) -> i64 {
     match value {
         Value::String(text) => text.trim_end_matches('%').parse().unwrap_or_default(),
@@ -140,7 +148,7 @@ pub(super) fn validate_at_most_100_percent(errors: &mut ErrorList, value: &Value
 fn validate_daemon_set(object: &Value) -> Vec<FieldError> {
     let mut errors = ErrorList::default();
     let spec = spec(object);
-    validate_workload_selector(&mut errors, spec, "daemonset");
+    validate_workload_selector(&mut errors, spec, WorkloadKind::DaemonSet);
     validate_long_running_template(&mut errors, spec, "DaemonSet", &[]);
     errors.nonnegative(spec, SPEC, "minReadySeconds");
     let path = &SPEC.child("updateStrategy");
@@ -162,21 +170,22 @@ fn validate_daemon_set(object: &Value) -> Vec<FieldError> {
 
 /// Validates a `DaemonSet` rolling update: exactly one of `maxUnavailable` and `maxSurge` must be non-zero.
 fn validate_daemon_set_rolling_update(errors: &mut ErrorList, rolling: &Value, path: &FieldPath<'_>) {
-    let at = |key: &str| rolling.get(key).cloned().unwrap_or_else(|| 0.into());
-    let both = ["maxUnavailable", "maxSurge"].map(|key| (at(key), path.child(key)));
-    for check in [validate_int_or_percent, validate_at_most_100_percent] {
-        both.iter().for_each(|(value, path)| check(errors, value, path));
-    }
-    let [(unavailable, unavailable_path), (surge, surge_path)] = both;
-    match (int_or_percent_value(&unavailable) != 0, int_or_percent_value(&surge) != 0) {
-        (true, true) => {
-            let detail = "may not be set when maxUnavailable is non-zero";
-            errors.add(FieldError::invalid(surge_path, surge, detail));
-        }
-        (false, false) => {
-            errors.add(FieldError::required(unavailable_path, "cannot be 0 when maxSurge is 0"));
-        }
-        _ => {}
+    let unavailable = field_or_zero(rolling, "maxUnavailable");
+    let unavailable_path = &path.child("maxUnavailable");
+    let surge = field_or_zero(rolling, "maxSurge");
+    let surge_path = &path.child("maxSurge");
+
+    validate_int_or_percent(errors, &unavailable, unavailable_path);
+    validate_int_or_percent(errors, &surge, surge_path);
+    validate_at_most_100_percent(errors, &unavailable, unavailable_path);
+    validate_at_most_100_percent(errors, &surge, surge_path);
+
+    let has_unavailable = int_or_percent_value(&unavailable) != 0;
+    let has_surge = int_or_percent_value(&surge) != 0;
+    if has_unavailable && has_surge {
+        errors.invalid(surge_path, &surge, "may not be set when maxUnavailable is non-zero");
+    } else if !has_unavailable && !has_surge {
+        errors.add(FieldError::required(unavailable_path, "cannot be 0 when maxSurge is 0"));
     }
 }
 
@@ -185,19 +194,18 @@ pub(super) fn validate_replication_controller(object: &Value) -> Vec<FieldError>
     let mut errors = ErrorList::default();
     let spec = spec(object);
     errors.nonnegative(spec, SPEC, "minReadySeconds");
-    let selector = spec.get("selector").and_then(Value::as_object).filter(|selector| !selector.is_empty());
-    if selector.is_none() {
+    if entries(spec, "selector").next().is_none() {
         errors.add(FieldError::required("spec.selector", ""));
     }
     errors.nonnegative(spec, SPEC, "replicas");
-    if spec.get("template").is_none() {
+
+    let Some(template) = spec.get("template") else {
         errors.add(FieldError::required("spec.template", ""));
         return errors.0;
-    }
-    let labels = spec.at("/template/metadata/labels").unwrap_or(&Value::Null);
-    if selector.into_iter().flatten().any(|(key, value)| labels.get(key) != Some(value)) {
-        let detail = "`selector` does not match template `labels`";
-        errors.add(FieldError::invalid("spec.template.metadata.labels", labels.clone(), detail));
+    };
+    let labels = &template["metadata"]["labels"];
+    if entries(spec, "selector").any(|(key, value)| labels.get(key) != Some(value)) {
+        report_label_mismatch(&mut errors, labels);
     }
     validate_long_running_template(&mut errors, spec, "ReplicationController", &[]);
     errors.0

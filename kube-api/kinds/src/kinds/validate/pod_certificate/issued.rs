@@ -33,70 +33,100 @@ fn terminal_condition(status: &Value) -> &str {
 fn validate_status_update(new: &Value, old: &Value) -> Vec<FieldError> {
     let new_status = &new["status"];
     let old_status = &old["status"];
-    let has_more = new_status.as_object().is_some_and(|status| status.keys().any(|key| key != "conditions"));
-    let detail = match (terminal_condition(old_status), terminal_condition(new_status)) {
-        _ if new_status == old_status => return Vec::new(),
-        ("", "Issued") => return validate_issued(new_status, &old["spec"]).0,
-        ("", _) if !has_more => return Vec::new(),
-        ("", "") => "status is immutable unless transitioning to \"Issued\", \"Denied\", or \"Failed\"",
-        ("", _) => {
-            "non-condition status fields must be empty when denying or failing the PodCertificateRequest"
+    if new_status == old_status {
+        return Vec::new();
+    }
+    if !terminal_condition(old_status).is_empty() {
+        return reject_status("immutable after PodCertificateRequest is issued, denied, or failed");
+    }
+
+    let has_other_fields =
+        new_status.as_object().is_some_and(|status| status.keys().any(|key| key != "conditions"));
+    match terminal_condition(new_status) {
+        "Issued" => validate_issued(new_status, &old["spec"]).0,
+        _ if !has_other_fields => Vec::new(),
+        "" => {
+            reject_status("status is immutable unless transitioning to \"Issued\", \"Denied\", or \"Failed\"")
         }
-        _ => "immutable after PodCertificateRequest is issued, denied, or failed",
-    };
+        _ => reject_status(
+            "non-condition status fields must be empty when denying or failing the PodCertificateRequest",
+        ),
+    }
+}
+
+fn reject_status(detail: &str) -> Vec<FieldError> {
     vec![FieldError::invalid(STATUS_PATH, "<value omitted>", detail)]
 }
 
 fn validate_issued(status: &Value, spec: &Value) -> ErrorList {
     let mut errors = ErrorList::default();
+    let path = &STATUS_PATH.child("certificateChain");
+
+    // A chain with a malformed block gets the same error as an empty one.
     let chain = text(status, "certificateChain");
-    let blocks: Option<Vec<Pem>> = Pem::iter_from_buffer(chain.as_bytes()).map(Result::ok).collect();
-    let parsed = blocks.iter().flatten().map(|it| it.parse_x509().ok().filter(|_| it.label == "CERTIFICATE"));
-    let message = match parsed.collect::<Option<Vec<_>>>().unwrap_or_default().first() {
-        None => Some("must consist of one or more X.509 certificates in PEM".to_owned()),
-        Some(leaf) => {
-            validate_times(&mut errors, status, leaf);
-            request_mismatch(leaf, spec)
-        }
+    let blocks = Pem::iter_from_buffer(chain.as_bytes()).collect::<Result<Vec<_>, _>>().unwrap_or_default();
+    let Some(leaf) = parse_leaf(&blocks) else {
+        errors.invalid(path, "<value omitted>", "must consist of one or more X.509 certificates in PEM");
+        return errors;
     };
-    errors.add_invalid(
-        &STATUS_PATH.child("certificateChain"),
-        "<value omitted>",
-        message.into_iter().collect(),
-    );
+
+    validate_times(&mut errors, status, &leaf);
+    if let Some(detail) = request_mismatch(&leaf, spec) {
+        errors.invalid(path, "<value omitted>", &detail);
+    }
     errors
+}
+
+/// Returns the first certificate of a chain, provided that every block is a valid certificate.
+fn parse_leaf(blocks: &[Pem]) -> Option<X509Certificate<'_>> {
+    if blocks.iter().any(|block| block.label != "CERTIFICATE") {
+        return None;
+    }
+    let certificates: Vec<_> = blocks.iter().map(|block| block.parse_x509().ok()).collect::<Option<_>>()?;
+    certificates.into_iter().next()
 }
 
 /// Returns the reason why a certificate's key or lifetime does not match the request, if any.
 fn request_mismatch(leaf: &X509Certificate<'_>, spec: &Value) -> Option<String> {
     let bytes = decode_stub_csr(spec);
-    let max_seconds = number(spec, "maxExpirationSeconds").unwrap_or(24 * HOUR);
-    let key =
-        X509CertificationRequest::from_der(&bytes).map(|(_, it)| it.certification_request_info.subject_pki);
+    let key = X509CertificationRequest::from_der(&bytes)
+        .map(|(_, request)| request.certification_request_info.subject_pki);
     if !key.is_ok_and(|key| key.subject_public_key == leaf.public_key().subject_public_key) {
         return Some("leaf certificate was not issued to the requested public key".to_owned());
     }
-    let seconds = leaf.validity().not_after.timestamp() - leaf.validity().not_before.timestamp();
-    let detail = || {
-        format!("leaf certificate lifetime must be from 1 hour to spec.maxExpirationSeconds ({max_seconds})")
-    };
-    (!(HOUR..=max_seconds).contains(&seconds)).then(detail)
+
+    let max_seconds = number(spec, "maxExpirationSeconds").unwrap_or(24 * HOUR);
+    let lifetime = leaf.validity().not_after.timestamp() - leaf.validity().not_before.timestamp();
+    if !(HOUR..=max_seconds).contains(&lifetime) {
+        return Some(format!(
+            "leaf certificate lifetime must be from 1 hour to spec.maxExpirationSeconds ({max_seconds})"
+        ));
+    }
+    None
 }
 
+/// Validates the timestamps in the status against the validity period of the certificate.
 fn validate_times(errors: &mut ErrorList, status: &Value, leaf: &X509Certificate<'_>) {
-    let from = leaf.validity().not_before.timestamp();
-    let to = leaf.validity().not_after.timestamp();
-    for (key, allowed, detail) in [
-        ("notBefore", from..=from, "must be set to the NotBefore time encoded in the leaf certificate"),
-        ("notAfter", to..=to, "must be set to the NotAfter time encoded in the leaf certificate"),
-        (
-            "beginRefreshAt",
-            from + REFRESH_MARGIN_SECONDS..=to - REFRESH_MARGIN_SECONDS,
-            "must be in the range [notBefore+10min, notAfter-10min]",
-        ),
-    ] {
-        let is_valid =
-            text(status, key).parse().is_ok_and(|time: Timestamp| allowed.contains(&time.as_second()));
-        errors.ensure(&STATUS_PATH.child(key), &status[key], is_valid, detail);
+    let not_before = leaf.validity().not_before.timestamp();
+    if unix_seconds(status, "notBefore") != Some(not_before) {
+        let detail = "must be set to the NotBefore time encoded in the leaf certificate";
+        errors.invalid(&STATUS_PATH.child("notBefore"), &status["notBefore"], detail);
     }
+
+    let not_after = leaf.validity().not_after.timestamp();
+    if unix_seconds(status, "notAfter") != Some(not_after) {
+        let detail = "must be set to the NotAfter time encoded in the leaf certificate";
+        errors.invalid(&STATUS_PATH.child("notAfter"), &status["notAfter"], detail);
+    }
+
+    let refresh_window = not_before + REFRESH_MARGIN_SECONDS..=not_after - REFRESH_MARGIN_SECONDS;
+    if !unix_seconds(status, "beginRefreshAt").is_some_and(|time| refresh_window.contains(&time)) {
+        let detail = "must be in the range [notBefore+10min, notAfter-10min]";
+        errors.invalid(&STATUS_PATH.child("beginRefreshAt"), &status["beginRefreshAt"], detail);
+    }
+}
+
+/// Returns a timestamp field in seconds since the epoch; `None` if it is absent or malformed.
+fn unix_seconds(status: &Value, key: &str) -> Option<i64> {
+    text(status, key).parse::<Timestamp>().ok().map(|time| time.as_second())
 }

@@ -85,36 +85,55 @@ fn validate_stub_csr(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>)
     let bytes = decode_stub_csr(spec);
     let path = &path.child("stubPKCS10Request");
     if bytes.len() > MAX_STUB_BYTES {
-        return errors.add(FieldError::too_long(path, MAX_STUB_BYTES));
+        errors.add(FieldError::too_long(path, MAX_STUB_BYTES));
+        return;
     }
-    let detail = match X509CertificationRequest::from_der(&bytes)
-        .map(|(_, request)| has_valid_signature(&request))
-    {
-        Err(_) => "must be a valid PKCS#10 CSR",
-        Ok(None) => "the key must be RSA of 3072 or 4096 bits, ECDSA on P-256, P-384 or P-521, or Ed25519",
-        Ok(Some(false)) => "invalid signature",
-        Ok(Some(true)) => return,
-    };
-    errors.ensure(path, "<value omitted>", false, detail);
+    if let Err(error) = verify_stub_csr(&bytes) {
+        errors.invalid(path, "<value omitted>", &error.to_string());
+    }
 }
 
-/// Verifies the signature of a CSR; `None` if its key type is unsupported.
-fn has_valid_signature(request: &X509CertificationRequest<'_>) -> Option<bool> {
-    let info = &request.certification_request_info;
-    let key = &info.subject_pki;
+/// The reason why a stub CSR is rejected, as clients see it.
+#[derive(Debug, thiserror::Error)]
+enum StubCsrError {
+    #[error("must be a valid PKCS#10 CSR")]
+    Malformed,
+    #[error("the key must be RSA of 3072 or 4096 bits, ECDSA on P-256, P-384 or P-521, or Ed25519")]
+    UnsupportedKey,
+    #[error("invalid signature")]
+    InvalidSignature,
+}
+
+/// Verifies the key type and the signature of a CSR in DER.
+fn verify_stub_csr(der: &[u8]) -> Result<(), StubCsrError> {
+    let (_, request) = X509CertificationRequest::from_der(der).map_err(|_| StubCsrError::Malformed)?;
+    let key = &request.certification_request_info.subject_pki;
     let curve = key.algorithm.parameters.as_ref().and_then(|parameters| parameters.as_oid().ok());
-    let is_known = match key.parsed() {
+
+    let is_supported = match key.parsed() {
         Ok(PublicKey::RSA(rsa)) => {
-            [384, 512].contains(&rsa.modulus.iter().skip_while(|byte| **byte == 0).count())
+            // DER puts a zero byte before a positive integer whose highest bit is set.
+            let modulus_bytes = rsa.modulus.iter().skip_while(|byte| **byte == 0).count();
+            matches!(modulus_bytes * 8, 3072 | 4096)
         }
         // `x509_parser` verifies with ring, which lacks P-521.
         Ok(PublicKey::EC(point)) if curve == Some(OID_NIST_EC_P521) => {
-            let signature = p521::ecdsa::Signature::from_der(&request.signature_value.data);
-            let key = p521::ecdsa::VerifyingKey::from_sec1_bytes(point.data());
-            return Some(key.and_then(|key| key.verify(info.raw, &signature?)).is_ok());
+            return verify_p521_signature(&request, point.data()).map_err(|_| StubCsrError::InvalidSignature);
         }
         Ok(PublicKey::EC(_)) => curve.is_some_and(|curve| [OID_EC_P256, OID_NIST_EC_P384].contains(&curve)),
         _ => key.algorithm.algorithm == OID_SIG_ED25519,
     };
-    is_known.then(|| request.verify_signature().is_ok())
+    if !is_supported {
+        return Err(StubCsrError::UnsupportedKey);
+    }
+    request.verify_signature().map_err(|_| StubCsrError::InvalidSignature)
+}
+
+fn verify_p521_signature(
+    request: &X509CertificationRequest<'_>,
+    public_key: &[u8],
+) -> Result<(), p521::ecdsa::signature::Error> {
+    let key = p521::ecdsa::VerifyingKey::from_sec1_bytes(public_key)?;
+    let signature = p521::ecdsa::Signature::from_der(&request.signature_value.data)?;
+    key.verify(request.certification_request_info.raw, &signature)
 }

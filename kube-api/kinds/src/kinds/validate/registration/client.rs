@@ -15,23 +15,28 @@ pub(super) fn validate_client_config(errors: &mut ErrorList, config: &Value, pat
 
 fn validate_webhook_url(errors: &mut ErrorList, url: &str, path: &FieldPath<'_>) {
     const FORMAT_HINT: &str = "; desired format: https://host[/path]";
+
+    // The URL is only split, because even one without a scheme or host gets an error for each wrong part.
     let (rest, fragment) = url.split_once('#').unwrap_or((url, ""));
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
     let (scheme, rest) = rest.split_once("://").unwrap_or(("", ""));
     let authority = rest.split('/').next().unwrap_or_default();
     let (user, host) = authority.rsplit_once('@').unwrap_or(("", authority));
-    let mut reject_if = |is_invalid: bool, value: &str, detail: String| {
-        if is_invalid {
-            errors.add(FieldError::invalid(path, value, detail));
-        }
-    };
-    let is_https = scheme.eq_ignore_ascii_case("https");
-    reject_if(!is_https, scheme, format!("'https' is the only allowed URL scheme{FORMAT_HINT}"));
-    reject_if(host.is_empty(), host, format!("host must be specified{FORMAT_HINT}"));
-    for (part, what) in
-        [(user, "user information is"), (fragment, "fragments are"), (query, "query parameters are")]
-    {
-        reject_if(!part.is_empty(), part, format!("{what} not permitted in the URL"));
+
+    if !scheme.eq_ignore_ascii_case("https") {
+        errors.invalid(path, scheme, &format!("'https' is the only allowed URL scheme{FORMAT_HINT}"));
+    }
+    if host.is_empty() {
+        errors.invalid(path, host, &format!("host must be specified{FORMAT_HINT}"));
+    }
+    if !user.is_empty() {
+        errors.invalid(path, user, "user information is not permitted in the URL");
+    }
+    if !fragment.is_empty() {
+        errors.invalid(path, fragment, "fragments are not permitted in the URL");
+    }
+    if !query.is_empty() {
+        errors.invalid(path, query, "query parameters are not permitted in the URL");
     }
 }
 

@@ -75,7 +75,9 @@ fn validate_match_resources(errors: &mut ErrorList, resources: &Value, path: &Fi
         }
     }
     for key in ["resourceRules", "excludeResourceRules"] {
-        each(resources, path, key).for_each(|(path, rule)| validate_named_rule(errors, rule, &path));
+        for (path, rule) in each(resources, path, key) {
+            validate_named_rule(errors, rule, &path);
+        }
     }
 }
 
@@ -92,32 +94,38 @@ fn validate_mutating_operations(errors: &mut ErrorList, resources: &Value, path:
 
 fn validate_param_kind(errors: &mut ErrorList, param_kind: &Value, path: &FieldPath<'_>) {
     if errors.required(param_kind, path, "apiVersion") {
-        let api_version = text(param_kind, "apiVersion");
-        let at = path.child("apiVersion");
-        let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-        if version.contains('/') {
-            let detail = format!("unexpected GroupVersion string: {api_version}");
-            errors.add(FieldError::invalid(at, api_version, detail));
-        } else {
-            let messages = if group.is_empty() { Vec::new() } else { names::dns1123_subdomain(group) };
-            if !messages.is_empty() {
-                errors.add(FieldError::invalid(at, group, messages.join(",")));
-            }
-            let messages = names::dns1035_label(version);
-            if version.is_empty() {
-                errors.add(FieldError::invalid(at, api_version, "version must be specified"));
-            } else if !messages.is_empty() {
-                errors.add(FieldError::invalid(at, version, messages.join(",")));
-            }
-        }
+        validate_api_version(errors, text(param_kind, "apiVersion"), &path.child("apiVersion"));
     }
     if errors.required(param_kind, path, "kind") {
         let kind = text(param_kind, "kind");
-        let messages = names::dns1035_label(&text(param_kind, "kind").to_lowercase());
+        let messages = names::dns1035_label(&kind.to_lowercase());
         if !messages.is_empty() {
             let detail = format!("may have mixed case, but should otherwise match: {}", messages.join(","));
             errors.add(FieldError::invalid(path.child("kind"), kind, detail));
         }
+    }
+}
+
+/// Validates `group/version`, or only a version for the core group.
+fn validate_api_version(errors: &mut ErrorList, api_version: &str, path: &FieldPath<'_>) {
+    let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
+    if version.contains('/') {
+        errors.invalid(path, api_version, &format!("unexpected GroupVersion string: {api_version}"));
+        return;
+    }
+
+    if !group.is_empty() {
+        let messages = names::dns1123_subdomain(group);
+        if !messages.is_empty() {
+            errors.invalid(path, group, &messages.join(","));
+        }
+    }
+
+    let messages = names::dns1035_label(version);
+    if version.is_empty() {
+        errors.invalid(path, api_version, "version must be specified");
+    } else if !messages.is_empty() {
+        errors.invalid(path, version, &messages.join(","));
     }
 }
 
@@ -171,19 +179,19 @@ fn validate_audit_annotations(errors: &mut ErrorList, policy: &Value, _: &FieldP
     let mut seen = BTreeSet::new();
     for (path, annotation) in each(spec, SPEC, "auditAnnotations") {
         let key = text(annotation, "key");
-        let at = path.child("key");
-        let full = format!("{name}/{key}");
-        errors.add_invalid(&at, &full, names::label_key(&full));
-        let value = text(annotation, "valueExpression").trim();
-        if value.is_empty() || value.len() > MAX_VALUE_EXPRESSION_BYTES {
-            let detail = match value {
-                "" => "valueExpression is not specified".to_owned(),
-                _ => format!("must not exceed {MAX_VALUE_EXPRESSION_BYTES} bytes in length"),
-            };
-            errors.add(FieldError::required(path.child("valueExpression"), detail));
+        errors.check_format(&path, "key", &format!("{name}/{key}"), names::label_key);
+
+        let expression = text(annotation, "valueExpression").trim();
+        let expression_path = path.child("valueExpression");
+        if expression.is_empty() {
+            errors.add(FieldError::required(expression_path, "valueExpression is not specified"));
+        } else if expression.len() > MAX_VALUE_EXPRESSION_BYTES {
+            let detail = format!("must not exceed {MAX_VALUE_EXPRESSION_BYTES} bytes in length");
+            errors.add(FieldError::required(expression_path, detail));
         }
+
         if !seen.insert(key) {
-            errors.add(FieldError::duplicate(at, key));
+            errors.add(FieldError::duplicate(path.child("key"), key));
         }
     }
 }

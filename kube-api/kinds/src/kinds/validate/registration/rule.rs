@@ -11,21 +11,24 @@ const OPERATIONS: &[&str] = &["*", "CONNECT", "CREATE", "DELETE", "UPDATE"];
 const SCOPES: &[&str] = &["*", "Cluster", "Namespaced"];
 
 pub(super) fn validate_rule_with_operations(errors: &mut ErrorList, rule: &Value, path: &FieldPath<'_>) {
-    require_non_empty(errors, rule, path, "operations");
-    validate_wildcard_is_alone(errors, rule, path, "operations", "operations");
+    errors.require_items(rule, path, "operations", "");
+    errors.wildcard_alone(rule, path, "operations", "operations");
     for (path, operation) in each(rule, path, "operations") {
-        let operation = operation.as_str().unwrap_or_default();
-        if !OPERATIONS.contains(&operation) {
-            errors.add(FieldError::not_supported(path, operation, OPERATIONS));
+        errors.check_supported(&path, operation.as_str().unwrap_or_default(), OPERATIONS);
+    }
+
+    errors.require_items(rule, path, "apiGroups", "");
+    errors.wildcard_alone(rule, path, "apiGroups", "API groups");
+
+    // An empty group is the core group, but an empty version has no meaning.
+    errors.require_items(rule, path, "apiVersions", "");
+    errors.wildcard_alone(rule, path, "apiVersions", "API versions");
+    for (path, version) in each(rule, path, "apiVersions") {
+        if version == "" {
+            errors.add(FieldError::required(path, ""));
         }
     }
-    for (key, description) in [("apiGroups", "API groups"), ("apiVersions", "API versions")] {
-        require_non_empty(errors, rule, path, key);
-        validate_wildcard_is_alone(errors, rule, path, key, description);
-    }
-    for (path, _) in each(rule, path, "apiVersions").filter(|(_, version)| *version == "") {
-        errors.add(FieldError::required(path, ""));
-    }
+
     validate_rule_resources(errors, rule, path);
     errors.one_of_if_set(rule, path, "scope", SCOPES);
 }
@@ -43,34 +46,14 @@ pub(super) fn validate_named_rule(errors: &mut ErrorList, named_rule: &Value, pa
     validate_rule_with_operations(errors, named_rule, path);
 }
 
-fn require_non_empty(errors: &mut ErrorList, rule: &Value, path: &FieldPath<'_>, key: &str) {
-    if items(rule, key).is_empty() {
-        errors.add(FieldError::required(path.child(key), ""));
-    }
-}
-
-/// A list that contains `*` must contain nothing else.
-fn validate_wildcard_is_alone(
-    errors: &mut ErrorList,
-    rule: &Value,
-    path: &FieldPath<'_>,
-    key: &str,
-    description: &str,
-) {
-    let list = items(rule, key);
-    if list.len() > 1 && list.iter().any(|item| item == "*") {
-        let detail = format!("if '*' is present, must not specify other {description}");
-        errors.add(FieldError::invalid(path.child(key), list.to_vec(), detail));
-    }
-}
-
 /// Validates `resources`. The forms are `pods`, `pods/status`, `pods/*`, `*/scale`, `*`
 /// (excludes subresources) and `*/*`.
 fn validate_rule_resources(errors: &mut ErrorList, rule: &Value, path: &FieldPath<'_>) {
-    require_non_empty(errors, rule, path, "resources");
-    let list = items(rule, "resources");
-    let mut wildcard_subresource_of = BTreeSet::new();
-    let mut wildcard_resource_for = BTreeSet::new();
+    errors.require_items(rule, path, "resources", "");
+
+    // An entry must not be covered by an earlier wildcard such as `pods/*` or `*/scale`.
+    let mut resources_with_wildcard = BTreeSet::new();
+    let mut subresources_with_wildcard = BTreeSet::new();
     let mut has_plain_resource = false;
     for (path, resource) in each(rule, path, "resources") {
         let resource = resource.as_str().unwrap_or_default();
@@ -82,32 +65,34 @@ fn validate_rule_resources(errors: &mut ErrorList, rule: &Value, path: &FieldPat
             has_plain_resource = resource != "*";
             continue;
         };
-        for (covered, all) in [
-            (wildcard_subresource_of.contains(name), format!("{name}/*")),
-            (wildcard_resource_for.contains(subresource), format!("*/{subresource}")),
-        ] {
-            if covered {
-                let detail = format!("if '{all}' is present, must not specify {resource}");
-                errors.add(FieldError::invalid(path, resource, detail));
-            }
+
+        if resources_with_wildcard.contains(name) {
+            errors.invalid(
+                &path,
+                resource,
+                &format!("if '{name}/*' is present, must not specify {resource}"),
+            );
         }
+        if subresources_with_wildcard.contains(subresource) {
+            let detail = format!("if '*/{subresource}' is present, must not specify {resource}");
+            errors.invalid(&path, resource, &detail);
+        }
+
         if subresource == "*" {
-            wildcard_subresource_of.insert(name);
+            resources_with_wildcard.insert(name);
         }
         if name == "*" {
-            wildcard_resource_for.insert(subresource);
+            subresources_with_wildcard.insert(subresource);
         }
     }
-    let has = |resource: &str| list.iter().any(|item| item == resource);
-    for (is_invalid, detail) in [
-        (list.len() > 1 && has("*/*"), "if '*/*' is present, must not specify other resources"),
-        (
-            has_plain_resource && has("*"),
-            "if '*' is present, must not specify other resources without subresources",
-        ),
-    ] {
-        if is_invalid {
-            errors.add(FieldError::invalid(path.child("resources"), list.to_vec(), detail));
-        }
+
+    let list = items(rule, "resources");
+    let list_path = &path.child("resources");
+    if list.len() > 1 && list.iter().any(|resource| resource == "*/*") {
+        errors.invalid(list_path, list, "if '*/*' is present, must not specify other resources");
+    }
+    if has_plain_resource && list.iter().any(|resource| resource == "*") {
+        let detail = "if '*' is present, must not specify other resources without subresources";
+        errors.invalid(list_path, list, detail);
     }
 }

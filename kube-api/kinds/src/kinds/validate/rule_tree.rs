@@ -21,16 +21,23 @@ pub(super) struct CompiledFieldRules(Vec<FieldRuleNode>);
 
 #[derive(Debug, Clone)]
 enum FieldRuleNode {
+    /// Applies its children to a field of the current value.
     Field(FieldPathStep, Vec<FieldRuleNode>),
+    /// Applies its children if the current value satisfies the predicate.
     When(fn(&Value) -> bool, Vec<FieldRuleNode>),
+    /// Applies its children with another field name in the path of their errors.
     ReportAs(&'static str, Vec<FieldRuleNode>),
+    /// Checks the current value.
     Leaf(FieldConstraint),
 }
 
+/// One segment of a rule's path.
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct FieldPathStep {
     name: &'static str,
+    /// Whether the segment ends in `!`.
     default_to_empty: bool,
+    /// Whether the segment ends in `[]`.
     each_item: bool,
 }
 
@@ -92,42 +99,64 @@ fn compile_rules(
     rules: &[FieldRule],
     filter: fn(FieldConstraint) -> bool,
 ) -> Vec<FieldRuleNode> {
-    let mut all = Vec::new();
+    let mut nodes = Vec::new();
     for (path, check) in rules {
-        let inside =
-            |rules: &[FieldRule]| Some(compile_rules(gates, rules, filter)).filter(|nodes| !nodes.is_empty());
-        let node = match *check {
-            FieldConstraint::Since(first, _) if gates.level < first => None,
-            FieldConstraint::Gated(gate, rules, _) if gates.is_enabled(gate) => {
-                inside(rules).map(|nodes| FieldRuleNode::When(|_| true, nodes))
-            }
-            FieldConstraint::Include(rules)
-            | FieldConstraint::Since(_, rules)
-            | FieldConstraint::Gated(_, _, rules) => {
-                inside(rules).map(|nodes| FieldRuleNode::When(|_| true, nodes))
-            }
-            FieldConstraint::When(predicate, rules) => {
-                inside(rules).map(|nodes| FieldRuleNode::When(predicate, nodes))
-            }
-            FieldConstraint::ReportAs(name, check) => {
-                inside(&[("", *check)]).map(|nodes| FieldRuleNode::ReportAs(name, nodes))
-            }
-            check => filter(check).then_some(FieldRuleNode::Leaf(check)),
-        };
-        node.iter().for_each(|node| insert(&mut all, path, node));
+        if let Some(node) = compile_check(gates, *check, filter) {
+            insert(&mut nodes, path, &node);
+        }
     }
-    all
+    nodes
 }
 
+/// Compiles one check. Returns `None` if `gates` and `filter` leave nothing of it to run.
+fn compile_check(
+    gates: BehaviorGates,
+    check: FieldConstraint,
+    filter: fn(FieldConstraint) -> bool,
+) -> Option<FieldRuleNode> {
+    let node = match check {
+        FieldConstraint::Since(first, _) if gates.level < first => return None,
+        FieldConstraint::Gated(gate, rules, _) if gates.is_enabled(gate) => {
+            FieldRuleNode::When(|_| true, compile_rules(gates, rules, filter))
+        }
+        FieldConstraint::Include(rules)
+        | FieldConstraint::Since(_, rules)
+        | FieldConstraint::Gated(_, _, rules) => {
+            FieldRuleNode::When(|_| true, compile_rules(gates, rules, filter))
+        }
+        FieldConstraint::When(predicate, rules) => {
+            FieldRuleNode::When(predicate, compile_rules(gates, rules, filter))
+        }
+        FieldConstraint::ReportAs(name, inner) => {
+            FieldRuleNode::ReportAs(name, compile_rules(gates, &[("", *inner)], filter))
+        }
+        _ if filter(check) => FieldRuleNode::Leaf(check),
+        _ => return None,
+    };
+
+    // Prune empty branches, so that a walk does not descend into fields without checks.
+    if let FieldRuleNode::When(_, children) | FieldRuleNode::ReportAs(_, children) = &node
+        && children.is_empty()
+    {
+        return None;
+    }
+    Some(node)
+}
+
+/// Adds `node` to the tree at a rule's path.
 fn insert(nodes: &mut Vec<FieldRuleNode>, path: &'static str, node: &FieldRuleNode) {
     if path.is_empty() {
-        return nodes.push(node.clone());
+        nodes.push(node.clone());
+        return;
     }
+
     let (first, rest) = path.split_once('.').unwrap_or((path, ""));
     for part in first.split('|') {
         let name = part.trim_end_matches(['!', '[', ']']);
         let step =
             FieldPathStep { name, default_to_empty: part.ends_with('!'), each_item: part.ends_with(']') };
+
+        // Only the last node is shared. Merging into an earlier one would change the order of errors.
         if !matches!(nodes.last(), Some(FieldRuleNode::Field(last, _)) if *last == step) {
             nodes.push(FieldRuleNode::Field(step, Vec::new()));
         }
@@ -157,24 +186,30 @@ fn walk_field(
     step: FieldPathStep,
     inside: &[FieldRuleNode],
     errors: &mut ErrorList,
-    from: ValidatedField<'_>,
+    parent: ValidatedField<'_>,
     path: &FieldPath<'_>,
 ) {
-    let [value, old] = [from.value, from.old].map(|holder| holder.field(step.name).unwrap_or(&Value::Null));
+    let value = parent.value.field(step.name).unwrap_or(&Value::Null);
     if !step.each_item {
-        let is_end = value.is_null() && old.is_null() && !step.default_to_empty;
-        return walk(
-            inside,
-            errors,
-            ValidatedField { value, old, parent: from.value, is_absent: is_end },
-            path,
-        );
+        // A field that an update removes does not count as absent, so that update checks see its old value.
+        let old = parent.old.field(step.name).unwrap_or(&Value::Null);
+        let is_absent = value.is_null() && old.is_null() && !step.default_to_empty;
+        walk(inside, errors, ValidatedField { value, old, parent: parent.value, is_absent }, path);
+        return;
     }
-    for (at, element) in value.as_array().into_iter().flatten().enumerate() {
-        walk(inside, errors, ValidatedField::new(element), &path.index(at));
-    }
-    for (key, entry) in value.as_object().into_iter().flatten() {
-        walk(inside, errors, ValidatedField::new(entry), &path.key(key));
+
+    match value {
+        Value::Array(list) => {
+            for (index, item) in list.iter().enumerate() {
+                walk(inside, errors, ValidatedField::new(item), &path.index(index));
+            }
+        }
+        Value::Object(map) => {
+            for (key, entry) in map {
+                walk(inside, errors, ValidatedField::new(entry), &path.key(key));
+            }
+        }
+        _ => {}
     }
 }
 
