@@ -57,7 +57,8 @@ pub(crate) async fn next_round() {
     if runtime.runtime_flavor() == RuntimeFlavor::MultiThread
         && runtime.metrics().global_queue_depth() >= MIN_GLOBAL_BACKLOG
     {
-        // A task that is spawned outside the workers joins the end of the global queue.
+        // A task that is spawned outside the workers joins the end of the global queue. Either task fails only if
+        // the runtime shuts down.
         if let Ok(marker) = runtime.spawn_blocking(|| tokio::spawn(async {})).await {
             let _ = marker.await;
         }

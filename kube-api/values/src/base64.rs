@@ -19,10 +19,17 @@ pub struct Error(usize);
 /// # Errors
 /// Fails if the input has a character outside the alphabet, or its padding is missing or misplaced.
 pub fn decode(text: &str) -> Result<Vec<u8>, Error> {
-    LENIENT.decode(text).or_else(|_| LENIENT.decode(text.replace(['\r', '\n'], ""))).map_err(|_| {
-        let is_invalid = |byte: u8| !byte.is_ascii_alphanumeric() && !b"+/\r\n".contains(&byte);
-        Error(text.bytes().position(is_invalid).unwrap_or(text.len() / 4 * 4))
-    })
+    // Input without line breaks is decoded without a copy.
+    if let Ok(bytes) = LENIENT.decode(text) {
+        return Ok(bytes);
+    }
+    LENIENT.decode(text.replace(['\r', '\n'], "")).map_err(|_| Error(error_offset(text)))
+}
+
+/// Returns the offset of the first byte outside the alphabet, or else that of the incomplete last group of four.
+fn error_offset(text: &str) -> usize {
+    let invalid = text.bytes().position(|byte| !byte.is_ascii_alphanumeric() && !b"+/\r\n".contains(&byte));
+    invalid.unwrap_or(text.len() / 4 * 4)
 }
 
 #[cfg(test)]

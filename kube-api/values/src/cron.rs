@@ -49,112 +49,172 @@ struct CronField {
     names: &'static [&'static str],
 }
 
-const FIELDS: [CronField; 5] = [
-    CronField { min: 0, max: 59, names: &[] },
-    CronField { min: 0, max: 23, names: &[] },
-    CronField { min: 1, max: 31, names: &[] },
-    CronField {
-        min: 1,
-        max: 12,
-        names: &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"],
-    },
-    CronField { min: 0, max: 6, names: &["sun", "mon", "tue", "wed", "thu", "fri", "sat"] },
-];
+const MINUTES: CronField = CronField { min: 0, max: 59, names: &[] };
+const HOURS: CronField = CronField { min: 0, max: 23, names: &[] };
+const DAYS: CronField = CronField { min: 1, max: 31, names: &[] };
+const MONTHS: CronField = CronField {
+    min: 1,
+    max: 12,
+    names: &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"],
+};
+const WEEKDAYS: CronField =
+    CronField { min: 0, max: 6, names: &["sun", "mon", "tue", "wed", "thu", "fri", "sat"] };
+
+/// A malformed schedule. The API server reports the message, which is worded like that of upstream's cron library.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum CronError {
+    #[error("failed to parse duration @every {0}: time: invalid duration {0:?}")]
+    InvalidInterval(String),
+    #[error("unrecognized descriptor: {0}")]
+    UnknownDescriptor(String),
+    #[error("expected exactly 5 fields, found {count}: [{fields}]")]
+    FieldCount { count: usize, fields: String },
+    #[error("too many slashes: {0}")]
+    TooManySlashes(String),
+    #[error("too many hyphens: {0}")]
+    TooManyHyphens(String),
+    #[error("failed to parse int from {0}: strconv.Atoi: parsing {0:?}: invalid syntax")]
+    InvalidNumber(String),
+    #[error("beginning of range ({start}) below minimum ({min}): {range}")]
+    BelowMinimum { start: u32, min: u32, range: String },
+    #[error("end of range ({end}) above maximum ({max}): {range}")]
+    AboveMaximum { end: u32, max: u32, range: String },
+    #[error("beginning of range ({start}) beyond end of range ({end}): {range}")]
+    ReversedRange { start: u32, end: u32, range: String },
+    #[error("step of range should be a positive number: {0}")]
+    ZeroStep(String),
+}
 
 /// Parses a schedule.
 ///
 /// # Errors
-/// Returns the message that the API server reports, worded like that of the cron library that upstream uses.
-pub fn parse(text: &str) -> Result<Schedule<'_>, String> {
-    let (time_zone, rest) = match text.strip_prefix("CRON_TZ=").or_else(|| text.strip_prefix("TZ=")) {
-        Some(zoned) => zoned.split_once(' ').map_or((None, ""), |(zone, rest)| (Some(zone), rest.trim())),
-        None => (None, text),
+/// Returns the first error in the schedule.
+pub fn parse(text: &str) -> Result<Schedule<'_>, CronError> {
+    let Some(zoned) = text.strip_prefix("CRON_TZ=").or_else(|| text.strip_prefix("TZ=")) else {
+        return Ok(Schedule { time_zone: None, recurrence: parse_recurrence(text)? });
     };
-    Ok(Schedule { time_zone, recurrence: parse_recurrence(rest)? })
+    let (zone, rest) = zoned.split_once(' ').unwrap_or((zoned, ""));
+    Ok(Schedule { time_zone: Some(zone), recurrence: parse_recurrence(rest.trim())? })
 }
 
-fn parse_recurrence(text: &str) -> Result<Recurrence, String> {
+fn parse_recurrence(text: &str) -> Result<Recurrence, CronError> {
     if let Some(interval) = text.strip_prefix("@every ") {
-        let invalid = |_| format!("failed to parse duration {text}: time: invalid duration {interval:?}");
-        let interval = crate::duration::parse(interval).map_err(invalid)?;
-        return Ok(Recurrence::EverySeconds(interval.as_secs().max(1)));
+        let Ok(duration) = crate::duration::parse(interval) else {
+            return Err(CronError::InvalidInterval(interval.to_owned()));
+        };
+        return Ok(Recurrence::EverySeconds(duration.as_secs().max(1)));
     }
+
     let fields = match text {
         "@yearly" | "@annually" => "0 0 1 1 *",
         "@monthly" => "0 0 1 * *",
         "@weekly" => "0 0 * * 0",
         "@daily" | "@midnight" => "0 0 * * *",
         "@hourly" => "0 * * * *",
-        _ if text.starts_with('@') => return Err(format!("unrecognized descriptor: {text}")),
+        _ if text.starts_with('@') => return Err(CronError::UnknownDescriptor(text.to_owned())),
         _ => text,
     };
     parse_fields(fields).map(Recurrence::Cron)
 }
 
-fn parse_fields(text: &str) -> Result<CronFields, String> {
+fn parse_fields(text: &str) -> Result<CronFields, CronError> {
     let parts: Vec<&str> = text.split_whitespace().collect();
-    if parts.len() != FIELDS.len() {
-        return Err(format!("expected exactly 5 fields, found {}: [{}]", parts.len(), parts.join(" ")));
+    let [minutes, hours, days, months, weekdays] = parts[..] else {
+        return Err(CronError::FieldCount { count: parts.len(), fields: parts.join(" ") });
+    };
+
+    let minutes = parse_field(minutes, &MINUTES)?;
+    let hours = parse_field(hours, &HOURS)?;
+    let days = parse_field(days, &DAYS)?;
+    let months = parse_field(months, &MONTHS)?;
+    let weekdays = parse_field(weekdays, &WEEKDAYS)?;
+
+    Ok(CronFields {
+        minutes: minutes & !WILDCARD,
+        hours: hours & !WILDCARD,
+        days: days & !WILDCARD,
+        months: months & !WILDCARD,
+        weekdays: weekdays & !WILDCARD,
+        either_day: (days | weekdays) & WILDCARD == 0,
+    })
+}
+
+/// Parses the comma-separated ranges of one field into a bitset.
+fn parse_field(text: &str, field: &CronField) -> Result<u64, CronError> {
+    let mut bits = 0;
+    for range in text.split(',').filter(|range| !range.is_empty()) {
+        bits |= parse_range(range, field)?;
     }
-    let mut bitsets = [0_u64; 5];
-    for ((bits, part), field) in bitsets.iter_mut().zip(parts).zip(&FIELDS) {
-        for range in part.split(',').filter(|range| !range.is_empty()) {
-            *bits |= parse_range(range, field)?;
-        }
-    }
-    let [_, _, days, _, weekdays] = bitsets;
-    let either_day = (days | weekdays) & WILDCARD == 0;
-    let [minutes, hours, days, months, weekdays] = bitsets.map(|bits| bits & !WILDCARD);
-    Ok(CronFields { minutes, hours, days, months, weekdays, either_day })
+    Ok(bits)
 }
 
 /// Parses one range of a cron field into a bitset: `*`, `5` or `mon-fri`, each with an optional `/step`.
-fn parse_range(text: &str, field: &CronField) -> Result<u64, String> {
-    let mut parts = text.split('/');
-    let bounds = parts.next().unwrap_or_default();
-    let step = parts.next();
-    if parts.next().is_some() {
-        return Err(format!("too many slashes: {text}"));
+fn parse_range(text: &str, field: &CronField) -> Result<u64, CronError> {
+    let (bounds, step) = split_optional(text, '/');
+    if step.is_some_and(|step| step.contains('/')) {
+        return Err(CronError::TooManySlashes(text.to_owned()));
     }
-    let (low, high) = bounds.split_once('-').map_or((bounds, None), |(low, high)| (low, Some(high)));
+    let (low, high) = split_optional(bounds, '-');
     if high.is_some_and(|high| high.contains('-')) {
-        return Err(format!("too many hyphens: {text}"));
+        return Err(CronError::TooManyHyphens(text.to_owned()));
     }
-    let (start, mut end) = if matches!(low, "*" | "?") {
-        (field.min, field.max)
-    } else {
-        let start = parse_value(low, field)?;
-        (start, high.map_or(Ok(start), |high| parse_value(high, field))?)
+
+    let is_wildcard = matches!(low, "*" | "?");
+    let start = if is_wildcard { field.min } else { parse_value(low, field)? };
+    let end = match high {
+        _ if is_wildcard => field.max,
+        Some(high) => parse_value(high, field)?,
+        // `5/10` stands for `5-MAX/10`.
+        None if step.is_some() => field.max,
+        None => start,
     };
-    let step = step.map_or(Ok(1), parse_number)?;
-    if text.contains('/') && high.is_none() {
-        end = field.max;
+    let step = match step {
+        Some(step) => parse_number(step)?,
+        None => 1,
+    };
+
+    if start < field.min {
+        return Err(CronError::BelowMinimum { start, min: field.min, range: text.to_owned() });
     }
-    let min = field.min;
-    let max = field.max;
-    if start < min {
-        Err(format!("beginning of range ({start}) below minimum ({min}): {text}"))
-    } else if end > max {
-        Err(format!("end of range ({end}) above maximum ({max}): {text}"))
-    } else if start > end {
-        Err(format!("beginning of range ({start}) beyond end of range ({end}): {text}"))
-    } else if step == 0 {
-        Err(format!("step of range should be a positive number: {text}"))
-    } else {
-        let wildcard = if matches!(low, "*" | "?") && step == 1 { WILDCARD } else { 0 };
-        Ok((start..=end).step_by(step as usize).fold(wildcard, |bits, value| bits | (1 << value)))
+    if end > field.max {
+        return Err(CronError::AboveMaximum { end, max: field.max, range: text.to_owned() });
+    }
+    if start > end {
+        return Err(CronError::ReversedRange { start, end, range: text.to_owned() });
+    }
+    if step == 0 {
+        return Err(CronError::ZeroStep(text.to_owned()));
+    }
+
+    let mut bits = if is_wildcard && step == 1 { WILDCARD } else { 0 };
+    for value in (start..=end).step_by(step as usize) {
+        bits |= 1 << value;
+    }
+    Ok(bits)
+}
+
+/// Splits at the first `separator`, if there is one.
+fn split_optional(text: &str, separator: char) -> (&str, Option<&str>) {
+    match text.split_once(separator) {
+        Some((before, after)) => (before, Some(after)),
+        None => (text, None),
     }
 }
 
-fn parse_value(text: &str, field: &CronField) -> Result<u32, String> {
-    let named = (field.min..).zip(field.names).find(|(_, name)| text.eq_ignore_ascii_case(name));
-    named.map_or_else(|| parse_number(text), |(number, _)| Ok(number))
+/// Parses a number, or the name of a month or weekday.
+fn parse_value(text: &str, field: &CronField) -> Result<u32, CronError> {
+    for (number, name) in (field.min..).zip(field.names) {
+        if text.eq_ignore_ascii_case(name) {
+            return Ok(number);
+        }
+    }
+    parse_number(text)
 }
 
-fn parse_number(text: &str) -> Result<u32, String> {
-    text.parse().map_err(|_| {
-        format!("failed to parse int from {text}: strconv.Atoi: parsing {text:?}: invalid syntax")
-    })
+fn parse_number(text: &str) -> Result<u32, CronError> {
+    text.parse().map_err(|_| CronError::InvalidNumber(text.to_owned()))
 }
 
 #[cfg(test)]
@@ -180,7 +240,7 @@ mod tests {
             ("@every 1.2.3s", "failed to parse duration @every 1.2.3s: time: invalid duration \"1.2.3s\""),
             ("@daily ", "unrecognized descriptor: @daily "),
         ] {
-            assert_eq!(parse(invalid), Err(detail.to_owned()));
+            assert_eq!(parse(invalid).unwrap_err().to_string(), detail);
         }
     }
 

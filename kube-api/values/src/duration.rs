@@ -36,9 +36,15 @@ pub fn parse(text: &str) -> Result<SignedDuration, DurationError> {
         Some(rest) => (-1, rest),
         None => (1, text.trim_prefix('+')),
     };
-    let magnitude = if unsigned == "0" { Some(0) } else { sum_terms(unsigned) };
-    let nanos = magnitude.and_then(|nanos| i64::try_from(sign * i128::try_from(nanos).ok()?).ok());
-    nanos.map(SignedDuration::from_nanos).ok_or(DurationError::Invalid)
+    // Zero is the only duration that needs no unit.
+    if unsigned == "0" {
+        return Ok(SignedDuration::ZERO);
+    }
+
+    let magnitude = sum_terms(unsigned).ok_or(DurationError::Invalid)?;
+    let magnitude = i128::try_from(magnitude).map_err(|_| DurationError::Invalid)?;
+    let nanos = i64::try_from(sign * magnitude).map_err(|_| DurationError::Invalid)?;
+    Ok(SignedDuration::from_nanos(nanos))
 }
 
 /// Parses a duration in a stored record, or in a file that a cluster stores. Besides Go's syntax it accepts `PT5M` and
@@ -129,15 +135,20 @@ fn scale(number: &str, unit: u128) -> Option<u128> {
         return None;
     }
     let whole: u128 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
-    let mut digits = fraction.chars().rev();
-    let fraction =
-        digits.try_fold(0, |sum, digit| Some((sum + u128::from(digit.to_digit(10)?) * unit) / 10))?;
-    whole.checked_mul(unit)?.checked_add(fraction)
+
+    // Starting from the last digit keeps the sum below `unit`, so a fraction may have any length.
+    let mut scaled_fraction = 0;
+    for digit in fraction.chars().rev() {
+        let digit = u128::from(digit.to_digit(10)?);
+        scaled_fraction = (scaled_fraction + digit * unit) / 10;
+    }
+    whole.checked_mul(unit)?.checked_add(scaled_fraction)
 }
 
 /// Formats `amount / unit` without trailing zeros. `unit` is a power of ten.
 fn decimal(amount: u128, unit: u128) -> String {
-    let text = format!("{}.{:02$}", amount / unit, amount % unit, unit.ilog10() as usize);
+    let digits = unit.ilog10() as usize;
+    let text = format!("{}.{:0digits$}", amount / unit, amount % unit);
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 

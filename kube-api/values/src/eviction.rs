@@ -2,6 +2,8 @@
 
 use serde_json::Value;
 
+use crate::json::{items, text};
+
 /// The values of a PDB that decide an eviction.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Budget {
@@ -61,13 +63,16 @@ impl Health {
     /// Reads a pod. PDBs do not apply to one that is Pending, finished or terminating, so that has no health.
     pub fn of(pod: &Value) -> Option<Self> {
         let is_running = !matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed" | "Pending"));
-        let is_terminating =
-            pod["metadata"]["deletionTimestamp"].as_str().is_some_and(|time| !time.is_empty());
+        let is_terminating = !text(&pod["metadata"]["deletionTimestamp"]).is_empty();
+        if !is_running || is_terminating {
+            return None;
+        }
 
-        let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
-        let ready = conditions.find(|condition| condition["type"] == "Ready");
-        let is_ready = ready.is_some_and(|ready| ready["status"] == "True");
-        (is_running && !is_terminating).then_some(if is_ready { Self::Ready } else { Self::Unready })
+        let conditions = items(&pod["status"]["conditions"]);
+        match conditions.iter().find(|condition| condition["type"] == "Ready") {
+            Some(ready) if ready["status"] == "True" => Some(Self::Ready),
+            _ => Some(Self::Unready),
+        }
     }
 }
 

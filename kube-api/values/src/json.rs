@@ -1,5 +1,5 @@
 //! Deserializes JSON from Go programs, which write `null` for an empty list or map and read `null` as an
-//! absent field. Escapes JSON as they do.
+//! absent field. Escapes JSON as they do. [`text`] and [`items`] read untyped values in the same way.
 
 use std::borrow::Cow;
 
@@ -23,10 +23,25 @@ pub fn from_value<T: DeserializeOwned>(mut value: Value) -> Result<T> {
     serde_json::from_value(value)
 }
 
+/// Returns a string's text. Any other value reads as empty, like an absent field in Go.
+#[inline]
+pub fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+/// Returns an array's items. Any other value reads as empty, like an absent field in Go.
+#[inline]
+pub fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or_default(Vec::as_slice)
+}
+
 /// Escapes `<`, `>`, `&`, U+2028 and U+2029 in JSON text, as Go's encoder does. The meaning is the same, but
 /// upstream compares some JSON byte by byte, such as the `data` of a ControllerRevision.
 pub fn escape_html(json: &[u8]) -> Cow<'_, [u8]> {
-    if !json.iter().fold(false, |found, byte| found | matches!(byte, b'<' | b'>' | b'&' | 0xe2)) {
+    // 0xe2 starts U+2028 and U+2029 in UTF-8. Unlike `any`, a fold has no early exit, and so can be vectorized.
+    let may_need_escapes =
+        json.iter().fold(false, |found, byte| found | matches!(byte, b'<' | b'>' | b'&' | 0xe2));
+    if !may_need_escapes {
         return Cow::Borrowed(json);
     }
 
@@ -49,10 +64,16 @@ pub fn escape_html(json: &[u8]) -> Cow<'_, [u8]> {
 
 fn drop_nulls(value: &mut Value) {
     match value {
-        Value::Array(items) => items.iter_mut().for_each(drop_nulls),
+        Value::Array(items) => {
+            for item in items {
+                drop_nulls(item);
+            }
+        }
         Value::Object(fields) => {
             fields.retain(|_, field| !field.is_null());
-            fields.values_mut().for_each(drop_nulls);
+            for field in fields.values_mut() {
+                drop_nulls(field);
+            }
         }
         _ => {}
     }

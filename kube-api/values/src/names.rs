@@ -24,19 +24,23 @@ impl NameRule {
     /// Returns the validation errors for a name. If `prefix` is true, the name is a `generateName` prefix and
     /// may end in a dash.
     pub fn validate(self, name: &str, prefix: bool) -> Vec<String> {
-        // The random suffix will follow a prefix, so its trailing dash is masked. Upstream masks the byte
-        // before the dash too.
-        let masked = match name.strip_suffix('-').and_then(|rest| rest.get(..rest.len().checked_sub(1)?)) {
-            Some(rest) if prefix && self != Self::PathSegment => &format!("{rest}a"),
-            _ => name,
-        };
+        let masked = if prefix { mask_trailing_dash(name) } else { None };
+        let dns_name = masked.as_deref().unwrap_or(name);
         match self {
-            Self::Dns1123Subdomain => dns1123_subdomain(masked),
-            Self::Dns1123Label => dns1123_label(masked),
-            Self::Dns1035Label => dns1035_label(masked),
+            Self::Dns1123Subdomain => dns1123_subdomain(dns_name),
+            Self::Dns1123Label => dns1123_label(dns_name),
+            Self::Dns1035Label => dns1035_label(dns_name),
             Self::PathSegment => check_addressable(name, path_segment(name, prefix)),
         }
     }
+}
+
+/// Replaces the trailing dash of a `generateName` prefix, if it has one, because a random suffix will follow.
+/// Upstream replaces the byte before the dash too.
+fn mask_trailing_dash(prefix: &str) -> Option<String> {
+    let without_dash = prefix.strip_suffix('-')?;
+    let kept = without_dash.get(..without_dash.len().checked_sub(1)?)?;
+    Some(format!("{kept}a"))
 }
 
 /// The maximum length of a name in a URL. Upstream has none; this one lets a fully escaped name fit into a URL.

@@ -8,6 +8,13 @@ const NANO: i128 = 1_000_000_000;
 /// The largest magnitude a quantity may have; larger ones are capped.
 const MAX_NANOS: i128 = i64::MAX as i128 * NANO;
 
+/// The decimal suffixes in ascending order, each with its power of ten.
+const DECIMAL_SUFFIXES: [(&str, i32); 10] =
+    [("n", -9), ("u", -6), ("m", -3), ("", 0), ("k", 3), ("M", 6), ("G", 9), ("T", 12), ("P", 15), ("E", 18)];
+/// The binary suffixes in ascending order, each with its power of two.
+const BINARY_SUFFIXES: [(&str, i32); 6] =
+    [("Ki", 10), ("Mi", 20), ("Gi", 30), ("Ti", 40), ("Pi", 50), ("Ei", 60)];
+
 /// The suffix format that a quantity was parsed from, and is serialized in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum QuantityFormat {
@@ -156,12 +163,16 @@ fn parse(text: &str) -> Result<(i128, QuantityFormat), QuantityError> {
     let split = unsigned.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(unsigned.len());
     let (number, suffix) = unsigned.split_at(split);
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    if whole.is_empty() && fraction.is_empty() || fraction.contains('.') || !is_well_formed_suffix(suffix) {
+
+    let has_digits = !whole.is_empty() || !fraction.is_empty();
+    if !has_digits || fraction.contains('.') || !is_well_formed_suffix(suffix) {
         return Err(QuantityError::Format);
     }
-    let (base, exponent, format) = parse_suffix(suffix).ok_or(QuantityError::Suffix)?;
-    let magnitude = nanos(whole, fraction, base, exponent);
-    Ok((if text.starts_with('-') { -magnitude } else { magnitude }, format))
+
+    let suffix = parse_suffix(suffix).ok_or(QuantityError::Suffix)?;
+    let magnitude = nanos(whole, fraction, suffix);
+    let value = if text.starts_with('-') { -magnitude } else { magnitude };
+    Ok((value, suffix.format))
 }
 
 fn is_well_formed_suffix(suffix: &str) -> bool {
@@ -170,33 +181,28 @@ fn is_well_formed_suffix(suffix: &str) -> bool {
     digits.bytes().all(|b| b.is_ascii_digit())
 }
 
-/// Parses a suffix into its base, exponent and format.
-fn parse_suffix(suffix: &str) -> Option<(i128, i32, QuantityFormat)> {
-    const DECIMAL: [(&str, i32); 10] = [
-        ("n", -9),
-        ("u", -6),
-        ("m", -3),
-        ("", 0),
-        ("k", 3),
-        ("M", 6),
-        ("G", 9),
-        ("T", 12),
-        ("P", 15),
-        ("E", 18),
-    ];
-    const BINARY: [&str; 6] = ["Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
-    if let Some((_, exponent)) = DECIMAL.iter().find(|(s, _)| *s == suffix) {
-        return Some((10, *exponent, QuantityFormat::Decimal));
+/// A parsed suffix.
+#[derive(Clone, Copy)]
+struct Suffix {
+    format: QuantityFormat,
+    /// The power of two in the binary format, and the power of ten in the others.
+    exponent: i32,
+}
+
+fn parse_suffix(suffix: &str) -> Option<Suffix> {
+    if let Some(&(_, exponent)) = DECIMAL_SUFFIXES.iter().find(|(name, _)| *name == suffix) {
+        return Some(Suffix { format: QuantityFormat::Decimal, exponent });
     }
-    if let Some(at) = BINARY.iter().position(|s| *s == suffix) {
-        return Some((2, 10 * (i32::try_from(at).ok()? + 1), QuantityFormat::Binary));
+    if let Some(&(_, exponent)) = BINARY_SUFFIXES.iter().find(|(name, _)| *name == suffix) {
+        return Some(Suffix { format: QuantityFormat::Binary, exponent });
     }
-    let digits = suffix.strip_prefix(['e', 'E'])?;
-    digits.parse().ok().map(|exponent| (10, exponent, QuantityFormat::Exponent))
+    let exponent = suffix.strip_prefix(['e', 'E'])?.parse().ok()?;
+    Some(Suffix { format: QuantityFormat::Exponent, exponent })
 }
 
 /// Computes the magnitude in units of 10⁻⁹, rounded up and saturating.
-fn nanos(whole: &str, fraction: &str, base: i128, exponent: i32) -> i128 {
+fn nanos(whole: &str, fraction: &str, suffix: Suffix) -> i128 {
+    let Suffix { format, exponent } = suffix;
     let fraction = fraction.trim_end_matches('0');
     let mut digits = whole.bytes().chain(fraction.bytes()).skip_while(|digit| *digit == b'0');
     // An `i128` holds 38 digits, and only the first 30 can affect a quantity that does not exceed `MAX_NANOS`.
@@ -207,8 +213,9 @@ fn nanos(whole: &str, fraction: &str, base: i128, exponent: i32) -> i128 {
     let dropped = i32::try_from(digits.count()).unwrap_or(i32::MAX);
     let fraction_digits = i32::try_from(fraction.len()).unwrap_or(i32::MAX);
     let mut power_of_ten = 9_i32.saturating_add(dropped).saturating_sub(fraction_digits);
+
     let mut value = mantissa;
-    if base == 2 {
+    if format == QuantityFormat::Binary {
         // Round off trailing digits until the product fits.
         while value > i128::MAX >> exponent {
             value = div_up(value, 10);
@@ -218,16 +225,22 @@ fn nanos(whole: &str, fraction: &str, base: i128, exponent: i32) -> i128 {
     } else {
         power_of_ten = power_of_ten.saturating_add(exponent);
     }
-    scale_by_power_of_ten(value, power_of_ten, dropped > 0)
+
+    let is_truncated = dropped > 0;
+    scale_by_power_of_ten(value, power_of_ten, is_truncated)
 }
 
-fn scale_by_power_of_ten(value: i128, power_of_ten: i32, inexact: bool) -> i128 {
+/// Multiplies a positive value by a power of ten, rounding up and saturating.
+fn scale_by_power_of_ten(value: i128, power_of_ten: i32, is_truncated: bool) -> i128 {
+    let scale = 10_i128.checked_pow(power_of_ten.unsigned_abs());
     if power_of_ten >= 0 {
-        let factor = 10_i128.checked_pow(power_of_ten.unsigned_abs());
-        return factor.and_then(|f| value.checked_mul(f)).unwrap_or(i128::MAX);
+        return scale.and_then(|factor| value.checked_mul(factor)).unwrap_or(i128::MAX);
     }
-    match 10_i128.checked_pow(power_of_ten.unsigned_abs()) {
-        Some(divisor) => div_up(value, divisor) + i128::from(inexact && value % divisor == 0),
+
+    match scale {
+        // The division looks exact only because digits were dropped, so it is rounded up too.
+        Some(divisor) if is_truncated && value % divisor == 0 => value / divisor + 1,
+        Some(divisor) => div_up(value, divisor),
         None => 1,
     }
 }
@@ -237,42 +250,46 @@ impl fmt::Display for Quantity {
         if self.nanos == 0 {
             return f.write_str("0");
         }
-        let small = self.nanos.abs() < 1024 * NANO || self.is_fractional();
-        match self.format {
-            QuantityFormat::Binary if !small => write_binary(self.nanos / NANO, f),
-            QuantityFormat::Exponent => write_decimal(self.nanos, f, |f, exponent| write!(f, "e{exponent}")),
-            _ => write_decimal(self.nanos, f, |f, exponent| {
-                let suffixes = ["n", "u", "m", "", "k", "M", "G", "T", "P", "E"];
-                let at = usize::try_from(exponent / 3 + 3).unwrap_or_default();
-                f.write_str(suffixes.get(at).unwrap_or(&""))
-            }),
+
+        // Binary suffixes start at 1024 and express no fractions, so other values are written as decimals.
+        if self.format == QuantityFormat::Binary && self.nanos.abs() >= 1024 * NANO && !self.is_fractional() {
+            write_binary(self.nanos / NANO, f)
+        } else {
+            write_decimal(self.nanos, self.format, f)
         }
     }
 }
 
+/// Writes a whole number with the largest binary suffix that loses no precision.
 fn write_binary(mut value: i128, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    let mut suffixes = ["", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"].iter().peekable();
-    let mut suffix = suffixes.next().unwrap_or(&"");
-    while value % 1024 == 0 {
-        let Some(next) = suffixes.next() else { break };
+    let mut suffix = "";
+    for (larger, _) in BINARY_SUFFIXES {
+        if value % 1024 != 0 {
+            break;
+        }
         value /= 1024;
-        suffix = next;
+        suffix = larger;
     }
     write!(f, "{value}{suffix}")
 }
 
-fn write_decimal(
-    mut value: i128,
-    f: &mut fmt::Formatter<'_>,
-    suffix: impl Fn(&mut fmt::Formatter<'_>, i32) -> fmt::Result,
-) -> fmt::Result {
-    let mut exponent = -9;
-    while value % 1000 == 0 && exponent < 18 {
+/// Writes units of 10⁻⁹ with the largest decimal suffix or exponent that loses no precision.
+fn write_decimal(mut value: i128, format: QuantityFormat, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    let mut index = 0;
+    while value % 1000 == 0 && index + 1 < DECIMAL_SUFFIXES.len() {
         value /= 1000;
-        exponent += 3;
+        index += 1;
     }
-    write!(f, "{value}")?;
-    if exponent == 0 { Ok(()) } else { suffix(f, exponent) }
+
+    let (suffix, exponent) = DECIMAL_SUFFIXES[index];
+    if exponent == 0 {
+        write!(f, "{value}")
+    } else if format == QuantityFormat::Exponent {
+        write!(f, "{value}e{exponent}")
+    } else {
+        write!(f, "{value}")?;
+        f.write_str(suffix)
+    }
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ mod tests;
 
 use serde_json::Value;
 
+use crate::json::{items, text};
 use crate::quantity::Quantity;
 use crate::totals::{Amounts, held};
 
@@ -56,7 +57,7 @@ pub fn usage(group: &str, plural: &str, object: &Value) -> Amounts {
         ("", "persistentvolumeclaims") => add_pvc_usage(object, &mut usage),
         ("resource.k8s.io", "resourceclaims") => add_resource_claim_usage(object, &mut usage),
         ("", plural) if LEGACY_COUNTED_RESOURCES.contains(&plural) => {
-            _ = usage.insert(plural.to_owned(), one)
+            usage.insert(plural.to_owned(), one);
         }
         _ => {}
     }
@@ -80,58 +81,73 @@ fn add_pod_usage(pod: &Value, usage: &mut Amounts) {
 }
 
 fn add_service_usage(spec: &Value, usage: &mut Amounts) {
-    let ports = || spec["ports"].as_array().into_iter().flatten();
-    let is_load_balancer = spec["type"] == "LoadBalancer";
+    let ports = items(&spec["ports"]);
     let node_ports = match spec["type"].as_str() {
         // Without `allocateLoadBalancerNodePorts`, only explicitly requested NodePorts count towards the quota.
         Some("LoadBalancer") if spec["allocateLoadBalancerNodePorts"] == false => {
-            ports().filter(|port| port["nodePort"].as_i64().is_some_and(|port| port != 0)).count()
+            ports.iter().filter(|port| port["nodePort"].as_i64().is_some_and(|port| port != 0)).count()
         }
-        Some("LoadBalancer" | "NodePort") => ports().count(),
+        Some("LoadBalancer" | "NodePort") => ports.len(),
         _ => 0,
     };
-    usage.insert("services".to_owned(), Quantity::from(1));
-    usage.insert("services.loadbalancers".to_owned(), Quantity::from(i64::from(is_load_balancer)));
     let node_ports = i64::try_from(node_ports).unwrap_or(i64::MAX);
+    let load_balancers = if spec["type"] == "LoadBalancer" { 1 } else { 0 };
+
+    usage.insert("services".to_owned(), Quantity::from(1));
+    usage.insert("services.loadbalancers".to_owned(), Quantity::from(load_balancers));
     usage.insert("services.nodeports".to_owned(), Quantity::from(node_ports));
 }
 
-fn add_pvc_usage(object: &Value, usage: &mut Amounts) {
-    let size = |list: &Value| list["storage"].as_str().and_then(|text| text.parse::<Quantity>().ok());
-    let spec = &object["spec"];
-    let status = &object["status"];
-    let requested = size(&spec["resources"]["requests"]);
-    // A PVC whose expansion was rolled back is still charged for its `allocatedResources`.
-    let charged = requested.map(|requested| {
-        size(&status["allocatedResources"]).map_or(requested, |allocated| allocated.max(requested))
-    });
-    let round_up = |size: Quantity| if size.is_fractional() { Quantity::from(size.value()) } else { size };
-    let beta_annotation = &object["metadata"]["annotations"]["volume.beta.kubernetes.io/storage-class"];
-    let class = beta_annotation.as_str().or_else(|| spec["storageClassName"].as_str()).unwrap_or_default();
-    let charges =
-        [("persistentvolumeclaims", Some(Quantity::from(1))), ("requests.storage", charged.map(round_up))];
-    for (name, amount) in charges.into_iter().filter_map(|(name, amount)| Some((name, amount?))) {
-        usage.insert(name.to_owned(), amount);
-        if !class.is_empty() {
-            usage.insert(format!("{class}{STORAGE_CLASS_INFIX}{name}"), amount);
-        }
+fn add_pvc_usage(claim: &Value, usage: &mut Amounts) {
+    let beta_annotation = &claim["metadata"]["annotations"]["volume.beta.kubernetes.io/storage-class"];
+    let class = beta_annotation.as_str().unwrap_or(text(&claim["spec"]["storageClassName"]));
+
+    add_storage_usage(class, "persistentvolumeclaims", Quantity::from(1), usage);
+    if let Some(size) = charged_storage(claim) {
+        add_storage_usage(class, "requests.storage", size, usage);
     }
 }
 
+/// Charges an amount to the namespace's total, and to that of the StorageClass unless `class` is empty.
+fn add_storage_usage(class: &str, name: &str, amount: Quantity, usage: &mut Amounts) {
+    usage.insert(name.to_owned(), amount);
+    if !class.is_empty() {
+        usage.insert(format!("{class}{STORAGE_CLASS_INFIX}{name}"), amount);
+    }
+}
+
+/// Returns the storage that a PVC is charged for, rounded up to whole bytes.
+fn charged_storage(claim: &Value) -> Option<Quantity> {
+    let mut size = storage(&claim["spec"]["resources"]["requests"])?;
+    // A PVC whose expansion was rolled back is still charged for its `allocatedResources`.
+    if let Some(allocated) = storage(&claim["status"]["allocatedResources"]) {
+        size = allocated.max(size);
+    }
+    if size.is_fractional() {
+        size = Quantity::from(size.value());
+    }
+    Some(size)
+}
+
+fn storage(resources: &Value) -> Option<Quantity> {
+    resources["storage"].as_str()?.parse().ok()
+}
+
 fn add_resource_claim_usage(claim: &Value, usage: &mut Amounts) {
-    let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
-    for request in list(&claim["spec"]["devices"]["requests"]) {
-        let mut max_count = Amounts::new();
+    for request in items(&claim["spec"]["devices"]["requests"]) {
         // Of the `firstAvailable` alternatives, the largest count per device class is charged.
-        for alternative in list(&request["firstAvailable"]).iter().chain([&request["exactly"]]) {
+        let mut counts = Amounts::new();
+        for alternative in items(&request["firstAvailable"]).iter().chain([&request["exactly"]]) {
             let Some(class) = alternative["deviceClassName"].as_str() else { continue };
-            let all = alternative["allocationMode"] == "All";
-            let number =
-                if all { MAX_DEVICES_PER_REQUEST } else { alternative["count"].as_i64().unwrap_or(1) };
-            let max_count =
-                max_count.entry(format!("{class}{DEVICE_CLASS_SUFFIX}")).or_insert(Quantity::from(0));
-            *max_count = (*max_count).max(Quantity::from(number));
+            let devices = if alternative["allocationMode"] == "All" {
+                MAX_DEVICES_PER_REQUEST
+            } else {
+                alternative["count"].as_i64().unwrap_or(1)
+            };
+
+            let largest = counts.entry(format!("{class}{DEVICE_CLASS_SUFFIX}")).or_insert(Quantity::from(0));
+            *largest = Quantity::max(*largest, Quantity::from(devices));
         }
-        crate::totals::add(usage, &max_count);
+        crate::totals::add(usage, &counts);
     }
 }

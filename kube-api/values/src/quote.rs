@@ -6,14 +6,27 @@ use crate::regexp::Regex;
 
 /// Wraps `text` in double quotes, with Go's escape sequences for characters that are not printable.
 pub fn go_quote(text: &str) -> String {
-    let escaped = |char: char| match ("\x07\x08\t\n\x0b\x0c\r\"\\".find(char), u32::from(char)) {
-        (Some(at), _) => format!("\\{}", &"abtnvfr\"\\"[at..=at]),
-        (_, code @ (..0x20 | 0x7f)) => format!("\\x{code:02x}"),
-        _ if char.is_ascii() || is_printable(char) => char.to_string(),
-        (_, code @ ..0x1_0000) => format!("\\u{code:04x}"),
-        (_, code) => format!("\\U{code:08x}"),
-    };
-    format!("\"{}\"", text.chars().map(escaped).collect::<String>())
+    let mut quoted = String::from('"');
+    for char in text.chars() {
+        let code = u32::from(char);
+        match char {
+            '\x07' => quoted.push_str(r"\a"),
+            '\x08' => quoted.push_str(r"\b"),
+            '\t' => quoted.push_str(r"\t"),
+            '\n' => quoted.push_str(r"\n"),
+            '\x0b' => quoted.push_str(r"\v"),
+            '\x0c' => quoted.push_str(r"\f"),
+            '\r' => quoted.push_str(r"\r"),
+            '"' => quoted.push_str(r#"\""#),
+            '\\' => quoted.push_str(r"\\"),
+            _ if char.is_ascii_control() => quoted.push_str(&format!("\\x{code:02x}")),
+            _ if char.is_ascii() || is_printable(char) => quoted.push(char),
+            ..='\u{ffff}' => quoted.push_str(&format!("\\u{code:04x}")),
+            _ => quoted.push_str(&format!("\\U{code:08x}")),
+        }
+    }
+    quoted.push('"');
+    quoted
 }
 
 /// Go prints letters, marks, numbers, punctuation and symbols. Rust's `escape_debug` escapes combining marks.

@@ -7,6 +7,8 @@ mod lexer;
 #[cfg(test)]
 mod tests;
 
+use std::cmp::Ordering;
+
 pub use field::{FieldRequirement, FieldSelector};
 pub use label::{LabelRequirement, LabelSelector, Operator};
 
@@ -25,17 +27,20 @@ pub struct SelectorError(pub(crate) String);
 /// ```
 pub fn meets(operator: &str, values: &[impl AsRef<str>], value: Option<&str>) -> bool {
     let is_listed = || values.iter().any(|listed| Some(listed.as_ref()) == value);
-    let order = || match values {
-        [bound] => Some(value?.parse::<i64>().ok()?.cmp(&bound.as_ref().parse().ok()?)),
-        _ => None,
-    };
-    match operator {
-        "In" => is_listed(),
-        "NotIn" => !is_listed(),
-        "Exists" => value.is_some(),
-        "DoesNotExist" => value.is_none(),
-        "Gt" => order().is_some_and(|order| order.is_gt()),
-        "Lt" => order().is_some_and(|order| order.is_lt()),
+    match (operator, values) {
+        ("In", _) => is_listed(),
+        ("NotIn", _) => !is_listed(),
+        ("Exists", _) => value.is_some(),
+        ("DoesNotExist", _) => value.is_none(),
+        ("Gt", [bound]) => compare_integers(value, bound.as_ref()) == Some(Ordering::Greater),
+        ("Lt", [bound]) => compare_integers(value, bound.as_ref()) == Some(Ordering::Less),
         _ => false,
     }
+}
+
+/// Compares a value with the bound of `Gt` or `Lt`. Returns `None` unless both are integers.
+fn compare_integers(value: Option<&str>, bound: &str) -> Option<Ordering> {
+    let value: i64 = value?.parse().ok()?;
+    let bound: i64 = bound.parse().ok()?;
+    Some(value.cmp(&bound))
 }

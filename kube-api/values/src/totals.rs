@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use crate::json::{items, text};
 use crate::quantity::Quantity;
 
 pub use sum::{PodResourceTotal, ResourceRequirement};
@@ -14,10 +15,16 @@ pub use sum::{PodResourceTotal, ResourceRequirement};
 #[doc(alias = "ResourceList")]
 pub type Amounts = BTreeMap<String, Quantity>;
 
-/// Parses a resource list.
+/// Parses a resource list. Malformed quantities are left out.
 pub fn amounts(list: &Value) -> Amounts {
-    let parse = |(name, amount): (&String, &Value)| Some((name.clone(), amount.as_str()?.parse().ok()?));
-    list.as_object().into_iter().flatten().filter_map(parse).collect()
+    let mut amounts = Amounts::new();
+    let Some(list) = list.as_object() else { return amounts };
+    for (name, amount) in list {
+        if let Ok(amount) = text(amount).parse() {
+            amounts.insert(name.clone(), amount);
+        }
+    }
+    amounts
 }
 
 /// Whether the resource can be set at pod level, shared by the pod's containers.
@@ -34,18 +41,17 @@ pub fn of_containers(spec: &Value, field: &str) -> Amounts {
 fn sum_containers(spec: &Value, resources_of: impl Fn(&Value) -> Amounts) -> Amounts {
     let mut sum = PodResourceTotal::default();
     for container in items(&spec["initContainers"]) {
-        if container["restartPolicy"] == "Always" {
-            sum.stays(&resources_of(container))
+        let is_sidecar = container["restartPolicy"] == "Always";
+        if is_sidecar {
+            sum.stays(&resources_of(container));
         } else {
-            sum.ends(resources_of(container))
+            sum.ends(resources_of(container));
         }
     }
-    items(&spec["containers"]).for_each(|container| sum.stays(&resources_of(container)));
+    for container in items(&spec["containers"]) {
+        sum.stays(&resources_of(container));
+    }
     sum.total()
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
 }
 
 /// Returns a pod's effective requests or limits: pod-level resources take precedence over the containers'
@@ -57,22 +63,34 @@ pub fn of_pod(spec: &Value, field: &str) -> Amounts {
 /// Returns a pod's effective requests or limits during an in-place resize, using its status: a decrease
 /// counts only once the kubelet has applied it, and an infeasible resize does not count.
 pub fn held(pod: &Value, field: &str) -> Amounts {
+    let spec = &pod["spec"];
     let status = &pod["status"];
-    let is_infeasible =
-        items(&status["conditions"]).any(|c| c["type"] == "PodResizePending" && c["reason"] == "Infeasible");
-    let resources_of = |container: &Value| {
-        let mut all = items(&status["containerStatuses"]).chain(items(&status["initContainerStatuses"]));
-        let container_status =
-            all.find(|container_status| container_status["name"] == container["name"]).unwrap_or_default();
-        let counts_spec = !is_infeasible || container_status["resources"].is_null();
-        let mut need = if counts_spec { amounts(&container["resources"][field]) } else { Amounts::new() };
-        need.raise(&amounts(&container_status["resources"][field]));
-        if field == "requests" && !container_status["resources"].is_null() {
-            need.raise(&amounts(&container_status["allocatedResources"]));
-        }
-        need
-    };
-    apply_pod_level_and_overhead(&pod["spec"], field, sum_containers(&pod["spec"], resources_of))
+    let is_infeasible = items(&status["conditions"])
+        .iter()
+        .any(|condition| condition["type"] == "PodResizePending" && condition["reason"] == "Infeasible");
+
+    let sum = sum_containers(spec, |container| held_by_container(container, status, field, is_infeasible));
+    apply_pod_level_and_overhead(spec, field, sum)
+}
+
+/// Returns the largest of a container's desired, allocated and actual requests or limits.
+fn held_by_container(container: &Value, pod_status: &Value, field: &str, is_infeasible: bool) -> Amounts {
+    let status = items(&pod_status["containerStatuses"])
+        .iter()
+        .chain(items(&pod_status["initContainerStatuses"]))
+        .find(|status| status["name"] == container["name"])
+        .unwrap_or_default();
+    let desired = &container["resources"][field];
+    if status["resources"].is_null() {
+        return amounts(desired);
+    }
+
+    let mut held = if is_infeasible { Amounts::new() } else { amounts(desired) };
+    held.raise(&amounts(&status["resources"][field]));
+    if field == "requests" {
+        held.raise(&amounts(&status["allocatedResources"]));
+    }
+    held
 }
 
 fn apply_pod_level_and_overhead(spec: &Value, field: &str, mut sum: Amounts) -> Amounts {

@@ -12,10 +12,16 @@ pub fn escape(text: &str) -> PercentEncode<'_> {
 /// Decodes a path. Returns `None` if an escape is malformed or the result is not UTF-8.
 #[must_use]
 pub fn path_unescape(text: &str) -> Option<String> {
-    let is_escape =
-        |tail: &str| tail.as_bytes().get(..2).is_some_and(|pair| pair.iter().all(u8::is_ascii_hexdigit));
-    let is_valid = text.split('%').skip(1).all(is_escape);
-    Some(percent_decode_str(text).decode_utf8().ok().filter(|_| is_valid)?.into_owned())
+    // `percent_decode_str` would pass a malformed escape through.
+    if !text.split('%').skip(1).all(starts_with_hex_pair) {
+        return None;
+    }
+    let decoded = percent_decode_str(text).decode_utf8().ok()?;
+    Some(decoded.into_owned())
+}
+
+fn starts_with_hex_pair(text: &str) -> bool {
+    matches!(text.as_bytes(), [high, low, ..] if high.is_ascii_hexdigit() && low.is_ascii_hexdigit())
 }
 
 /// Decodes a query key or value, in which `+` is a space. Fails like [`path_unescape`].

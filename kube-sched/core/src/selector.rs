@@ -10,9 +10,18 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 /// Whether `toleration` tolerates `taint`.
 #[must_use]
 pub fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    let own = [&toleration.key, &toleration.value, &toleration.effect].map(Option::as_deref);
-    let taint = [Some(&*taint.key), taint.value.as_deref(), Some(&taint.effect)];
-    kube_api_values::taint::tolerates(toleration.operator.as_deref(), own, taint)
+    let toleration = kube_api_values::taint::Toleration {
+        key: toleration.key.as_deref(),
+        operator: toleration.operator.as_deref(),
+        value: toleration.value.as_deref(),
+        effect: toleration.effect.as_deref(),
+    };
+    let taint = kube_api_values::taint::Taint {
+        key: &taint.key,
+        value: taint.value.as_deref(),
+        effect: &taint.effect,
+    };
+    toleration.tolerates(taint)
 }
 
 /// Whether one of `tolerations` tolerates `taint`.

@@ -1,3 +1,5 @@
+//! The certificate authority, and the subjects and identities that it issues.
+
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
@@ -100,7 +102,9 @@ impl Subject {
 
     /// Parses the subject of a PEM certificate.
     pub(super) fn from_cert_pem(cert_pem: &str) -> Option<Self> {
-        parse_subject(&X509Certificate::from_der(&parse_pem(cert_pem)?).ok()?.1)
+        let der = parse_pem(cert_pem)?;
+        let (_, certificate) = X509Certificate::from_der(&der).ok()?;
+        parse_subject(&certificate)
     }
 
     pub(super) fn common_name(&self) -> &str {
@@ -135,14 +139,17 @@ impl CertificateAuthority {
         Ok(Self { cert_pem, issuer: Some(Issuer::new(params, key)) })
     }
 
+    /// Parses an existing CA. `path` names its certificate in errors.
     pub(super) fn load(path: &Path, cert_pem: String, key_pem: Option<String>) -> Result<Self, PkiError> {
         let malformed = || PkiError::Malformed { path: path.into(), wanted: "a certificate authority" };
-        let issuer = key_pem.map(|key_pem| {
-            let key = find_matching_key(&cert_pem, &key_pem).map_or_else(|| KeyPair::from_pem(&key_pem), Ok);
-            key.and_then(|key| Issuer::from_ca_cert_pem(&cert_pem, key)).map_err(|_| malformed())
-        });
-        let issuer = issuer.transpose()?;
-        parse_pem(&cert_pem).ok_or_else(malformed)?;
+        if parse_pem(&cert_pem).is_none() {
+            return Err(malformed());
+        }
+
+        let issuer = match key_pem {
+            Some(key_pem) => Some(parse_issuer(&cert_pem, &key_pem).map_err(|_| malformed())?),
+            None => None,
+        };
         Ok(Self { issuer, cert_pem })
     }
 
@@ -150,20 +157,21 @@ impl CertificateAuthority {
     /// certificates stay valid. Returns whether it was renewed. `notBefore` is kept, so that a briefly wrong
     /// clock cannot produce a CA that is not yet valid.
     pub(super) fn renew(&mut self, now: Timestamp) -> Result<bool, PkiError> {
-        let is_due =
-            |current: &Certificate| current.is_managed() && current.expires_within(CA_RENEW_DAYS, now);
-        let Some((current, issuer)) =
-            Certificate::parse(&self.cert_pem).filter(is_due).zip(self.issuer.as_ref())
-        else {
+        let Some(issuer) = &self.issuer else { return Ok(false) };
+        let Some(current) = Certificate::parse(&self.cert_pem) else { return Ok(false) };
+        if !current.is_managed() || !current.expires_within(CA_RENEW_DAYS, now) {
             return Ok(false);
-        };
+        }
+
         let failed = |source| PkiError::Sign { name: current.subject.clone(), source };
         let mut params = ca_params(&current.subject, now).map_err(failed)?;
         params.not_before = midnight(current.not_before, 0);
         params.serial_number = Some(now.as_second().unsigned_abs().into());
-        let renewed = params.self_signed(issuer.key()).map_err(failed)?.pem();
-        self.cert_pem =
-            std::iter::once(renewed).chain(pem_blocks(&self.cert_pem).into_iter().skip(1)).collect();
+        let mut bundle = params.self_signed(issuer.key()).map_err(failed)?.pem();
+
+        // During a rotation a second CA follows, which must stay trusted.
+        bundle.extend(pem_blocks(&self.cert_pem).into_iter().skip(1));
+        self.cert_pem = bundle;
         Ok(true)
     }
 
@@ -179,13 +187,33 @@ impl CertificateAuthority {
 
     /// Returns whether this CA signed `identity` for exactly `subject`, and the certificate is not due for renewal.
     pub(super) fn is_valid_for(&self, identity: &Identity, subject: &Subject, now: Timestamp) -> bool {
-        let is_current =
-            |leaf: Certificate| leaf.not_before <= now && !leaf.expires_within(CERT_RENEWAL_DAYS, now);
-        is_signed_by(&identity.cert_pem, &self.cert_pem)
-            && (self.issuer.is_none() || Certificate::parse(&identity.cert_pem).is_some_and(is_current))
-            && Subject::from_cert_pem(&identity.cert_pem)
-                .is_some_and(|actual| Subject { is_client: subject.is_client, ..actual } == *subject)
+        if !is_signed_by(&identity.cert_pem, &self.cert_pem) {
+            return false;
+        }
+
+        // Without the CA's key there can be no replacement, so the certificate is kept whatever its age.
+        if self.issuer.is_some() && needs_renewal(&identity.cert_pem, now) {
+            return false;
+        }
+
+        // A client certificate is parsed with `is_client` set, although `Subject::new` leaves it unset.
+        let Some(actual) = Subject::from_cert_pem(&identity.cert_pem) else { return false };
+        Subject { is_client: subject.is_client, ..actual } == *subject
     }
+}
+
+/// Whether a leaf certificate is malformed, not yet valid, or close to its expiry.
+fn needs_renewal(cert_pem: &str, now: Timestamp) -> bool {
+    let Some(leaf) = Certificate::parse(cert_pem) else { return true };
+    leaf.not_before > now || leaf.expires_within(CERT_RENEWAL_DAYS, now)
+}
+
+fn parse_issuer(cert_pem: &str, keys_pem: &str) -> Result<Issuer<'static, KeyPair>, rcgen::Error> {
+    let key = match find_matching_key(cert_pem, keys_pem) {
+        Some(key) => key,
+        None => KeyPair::from_pem(keys_pem)?,
+    };
+    Issuer::from_ca_cert_pem(cert_pem, key)
 }
 
 fn ca_params(name: &str, now: Timestamp) -> Result<CertificateParams, rcgen::Error> {
@@ -243,6 +271,7 @@ fn certificate_params(
     Ok(params)
 }
 
+/// Returns the start of the day, in UTC, that is `days` after `now`.
 fn midnight(now: Timestamp, days: i64) -> time::OffsetDateTime {
     let date = now.to_zoned(TimeZone::UTC).date().saturating_add(days.days());
     rcgen::date_time_ymd(date.year().into(), date.month().unsigned_abs(), date.day().unsigned_abs())
@@ -261,27 +290,33 @@ fn find_matching_key(cert_pem: &str, keys_pem: &str) -> Option<KeyPair> {
 }
 
 fn parse_subject(leaf: &X509Certificate<'_>) -> Option<Subject> {
-    let name = |mut names: Box<dyn Iterator<Item = _> + '_>| {
-        names
-            .next()
-            .and_then(|n: &x509_parser::x509::AttributeTypeAndValue<'_>| n.as_str().ok().map(str::to_owned))
-    };
-    let common_name = name(Box::new(leaf.subject().iter_common_name()));
-    let organization = name(Box::new(leaf.subject().iter_organization()));
-    let mut dns = BTreeSet::new();
-    let mut ips = BTreeSet::new();
-    for general in
-        leaf.subject_alternative_name().ok().flatten().iter().flat_map(|ext| &ext.value.general_names)
-    {
-        match general {
-            GeneralName::DNSName(name) => _ = dns.insert((*name).to_owned()),
-            GeneralName::IPAddress(bytes) => {
-                let v4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from).ok();
-                ips.extend(v4.or_else(|| <[u8; 16]>::try_from(*bytes).map(IpAddr::from).ok()));
+    let common_name = leaf.subject().iter_common_name().next()?.as_str().ok()?;
+    let organization = leaf.subject().iter_organization().next().and_then(|name| name.as_str().ok());
+
+    let mut subject = Subject::new(common_name);
+    subject.organization = organization.map(str::to_owned);
+    if let Ok(Some(usage)) = leaf.extended_key_usage() {
+        subject.is_client = usage.value.client_auth;
+    }
+
+    let Ok(Some(alternative_names)) = leaf.subject_alternative_name() else { return Some(subject) };
+    for name in &alternative_names.value.general_names {
+        match name {
+            GeneralName::DNSName(name) => {
+                subject.dns.insert((*name).to_owned());
+            }
+            GeneralName::IPAddress(octets) if let Some(ip) = parse_ip(octets) => {
+                subject.ips.insert(ip);
             }
             _ => {}
         }
     }
-    let is_client = leaf.extended_key_usage().ok().flatten().is_some_and(|usage| usage.value.client_auth);
-    Some(Subject { common_name: common_name?, organization, dns, ips, is_client })
+    Some(subject)
+}
+
+fn parse_ip(octets: &[u8]) -> Option<IpAddr> {
+    if let Ok(v4) = <[u8; 4]>::try_from(octets) {
+        return Some(v4.into());
+    }
+    <[u8; 16]>::try_from(octets).ok().map(IpAddr::from)
 }

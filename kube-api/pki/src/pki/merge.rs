@@ -1,3 +1,5 @@
+//! Merges a cluster and its credentials into an existing kubeconfig, and preserves everything else in it.
+
 pub(super) mod context;
 
 use base64::Engine;
@@ -72,21 +74,28 @@ pub fn renew_kubeconfig(
     user: &str,
 ) -> Result<Option<String>, KubeconfigError> {
     let before = parse(existing)?;
-    let has = |entries: &Option<Vec<NamedKubeconfigEntry>>, kind, field, pem: &str| {
-        entries.iter().flatten().any(|entry| entry.text(kind, field) == STANDARD.encode(pem))
-    };
-    let has_pkcs8_key = has(&before.users, "user", "client-key-data", &identity.key_pem)
+    let clusters = before.clusters.as_deref().unwrap_or_default();
+    let users = before.users.as_deref().unwrap_or_default();
+
+    let has_ca = contains_pem(clusters, "cluster", "certificate-authority-data", ca_pem);
+    let has_certificate = contains_pem(users, "user", "client-certificate-data", &identity.cert_pem);
+    let has_pkcs8_key = contains_pem(users, "user", "client-key-data", &identity.key_pem)
         && to_sec1(&identity.key_pem) != identity.key_pem;
-    if !has_pkcs8_key
-        && has(&before.clusters, "cluster", "certificate-authority-data", ca_pem)
-        && has(&before.users, "user", "client-certificate-data", &identity.cert_pem)
-    {
+    if has_ca && has_certificate && !has_pkcs8_key {
         return Ok(None);
     }
+
+    // Merging selects this cluster's context, so the user's choice is restored.
     let current = before.current_context.clone();
     let mut config = merge_cluster(before, server, ca_pem, identity, user);
     config.current_context = current.or(config.current_context);
     kubeconfig_yaml(&config).map(Some)
+}
+
+/// Whether one of the entries has `pem` as the inline data in `field`.
+fn contains_pem(entries: &[NamedKubeconfigEntry], kind: &str, field: &str, pem: &str) -> bool {
+    let encoded = STANDARD.encode(pem);
+    entries.iter().any(|entry| entry.text(kind, field) == encoded)
 }
 
 /// Serializes a kubeconfig with each value on the line of its key, where scripts look for it.
@@ -101,20 +110,38 @@ fn parse(existing: &str) -> Result<KubeconfigFile, KubeconfigError> {
         "" => KubeconfigFile::default(),
         text => kube_api_values::yaml::from_str(text).map_err(|error| KubeconfigError(error.into()))?,
     };
-    file.foreign_content().map_or(Ok(file), |cause| Err(KubeconfigError(cause.into())))
+    file.check_kind().map_err(|error| KubeconfigError(error.into()))?;
+    Ok(file)
+}
+
+/// The reason why a well-formed document is not taken for a kubeconfig.
+#[derive(Debug, thiserror::Error)]
+enum ForeignDocument {
+    #[error("its kind is {0}")]
+    Kind(Value),
+    #[error("it has the key {0:?}, and no clusters")]
+    UnknownKey(String),
 }
 
 impl KubeconfigFile {
-    /// Describes why this is another kind of document. Any YAML map would parse, since all fields are optional.
-    fn foreign_content(&self) -> Option<String> {
+    /// Rejects another kind of document. Any YAML map would parse, since all fields are optional.
+    fn check_kind(&self) -> Result<(), ForeignDocument> {
         if let Some(kind) = self.rest.get("kind") {
-            return (kind != "Config" && kind != "").then(|| format!("its kind is {kind}"));
+            if kind != "Config" && kind != "" {
+                return Err(ForeignDocument::Kind(kind.clone()));
+            }
+            return Ok(());
         }
 
-        let has_entries = self.clusters.is_some() || self.contexts.is_some() || self.users.is_some();
-        let is_known = |key: &&String| ["apiVersion", "preferences", "extensions"].contains(&key.as_str());
-        let unknown = self.rest.keys().find(|key| !is_known(key)).filter(|_| !has_entries);
-        unknown.map(|key| format!("it has the key {key:?}, and no clusters"))
+        if self.clusters.is_some() || self.contexts.is_some() || self.users.is_some() {
+            return Ok(());
+        }
+        for key in self.rest.keys() {
+            if !matches!(key.as_str(), "apiVersion" | "preferences" | "extensions") {
+                return Err(ForeignDocument::UnknownKey(key.clone()));
+            }
+        }
+        Ok(())
     }
 }
 
@@ -136,20 +163,29 @@ fn merge_cluster(
     let clusters = config.clusters.get_or_insert_default();
     let users = config.users.get_or_insert_default();
     let contexts = config.contexts.get_or_insert_default();
-    let existing_cluster = clusters.iter().find(|entry| has_matching_ca(entry, ca_pem));
-    let cluster =
-        existing_cluster.map_or_else(|| unique_name("kubernetes", clusters), |entry| entry.name.clone());
-    let ours = |entry: &&NamedKubeconfigEntry| {
-        entry.text("context", "cluster") == cluster && is_derived_name(entry.text("context", "user"), user)
+
+    let cluster = match clusters.iter().find(|entry| has_matching_ca(entry, ca_pem)) {
+        Some(entry) => entry.name.clone(),
+        None => unique_name("kubernetes", clusters),
     };
-    let existing_user = contexts.iter().find(ours).map(|entry| entry.text("context", "user").to_owned());
-    let user = existing_user.unwrap_or_else(|| unique_name(user, users));
+
+    // An earlier merge may have added a suffix to the user's name. The cluster's contexts tell which.
+    let existing_user = contexts
+        .iter()
+        .filter(|entry| entry.text("context", "cluster") == cluster)
+        .map(|entry| entry.text("context", "user"))
+        .find(|name| is_derived_name(name, user));
+    let user = match existing_user {
+        Some(name) => name.to_owned(),
+        None => unique_name(user, users),
+    };
     let context = format!("{user}@{cluster}");
 
     config.upsert(EntryNames { cluster, user, context }, server, ca_pem, identity);
     config
 }
 
+/// The names of the three entries that give a user access to a cluster.
 struct EntryNames {
     cluster: String,
     user: String,
@@ -171,17 +207,20 @@ impl KubeconfigFile {
         upsert_entry(self.contexts.get_or_insert_default(), &names.context, "context", context);
         self.current_context = Some(names.context);
 
-        for (field, value) in [("apiVersion", "v1"), ("kind", "Config")] {
-            self.rest.entry(field).or_insert_with(|| value.into());
-        }
+        self.rest.entry("apiVersion").or_insert_with(|| "v1".into());
+        self.rest.entry("kind").or_insert_with(|| "Config".into());
     }
 }
 
 /// Returns `name` if it is unused, or else the first unused `name-N`.
 fn unique_name(name: &str, entries: &[NamedKubeconfigEntry]) -> String {
-    let numbered = (2..).map(|n| format!("{name}-{n}"));
-    let mut names = std::iter::once(name.to_owned()).chain(numbered);
-    names.find(|name| entries.iter().all(|entry| entry.name != *name)).unwrap_or_default()
+    let mut candidate = name.to_owned();
+    let mut number = 1;
+    while entries.iter().any(|entry| entry.name == candidate) {
+        number += 1;
+        candidate = format!("{name}-{number}");
+    }
+    candidate
 }
 
 /// Returns whether `name` is `base` with an optional numeric suffix, as produced by `unique_name`.
@@ -192,14 +231,13 @@ fn is_derived_name(name: &str, base: &str) -> bool {
 
 /// Sets fields of the named entry, creating the entry if it does not exist.
 fn upsert_entry(entries: &mut Vec<NamedKubeconfigEntry>, name: &str, kind: &str, fields: Value) {
-    let at = entries.iter().position(|entry| entry.name == name).unwrap_or(entries.len());
-    if at == entries.len() {
-        entries.push(NamedKubeconfigEntry { name: name.to_owned(), fields: Map::new() });
-    }
-    let Some(inner) = entries.get_mut(at).map(|entry| entry.fields.entry(kind).or_insert_with(|| json!({})))
-    else {
-        return;
+    let entry = match entries.iter().position(|entry| entry.name == name) {
+        Some(index) => &mut entries[index],
+        None => entries.push_mut(NamedKubeconfigEntry { name: name.to_owned(), fields: Map::new() }),
     };
+
+    // Other settings of the entry, such as a context's namespace, are kept.
+    let inner = entry.fields.entry(kind).or_insert_with(|| json!({}));
     match (inner, fields) {
         (Value::Object(inner), Value::Object(fields)) => inner.extend(fields),
         (inner, fields) => *inner = fields,

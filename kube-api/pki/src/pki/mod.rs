@@ -116,14 +116,7 @@ impl Pki {
         files::make_dir(&dir)?;
         let _lock = files::lock(&dir)?;
         let authority = load_or_create_ca(&dir, now)?;
-        let service_account_key = match files::read(&dir.join("sa.key"))? {
-            Some(key) => key,
-            None => {
-                let key = authority::generate_key("service-accounts")?;
-                files::write_secret(&dir.join("sa.key"), &key)?;
-                key
-            }
-        };
+        let service_account_key = load_or_create_key(&dir.join("sa.key"), "service-accounts")?;
         Ok(Self { dir, authority, service_account_key, now })
     }
 
@@ -174,7 +167,9 @@ impl Pki {
     /// Returns a [`PkiError`] if a file is inaccessible, or if signing fails.
     pub fn reissue(&self, name: &str) -> Result<bool, PkiError> {
         let _lock = files::lock(&self.dir)?;
-        self.managed_subject(name)?.map_or(Ok(false), |subject| self.issue(name, &subject).map(|_| true))
+        let Some(subject) = self.managed_subject(name)? else { return Ok(false) };
+        self.issue(name, &subject)?;
+        Ok(true)
     }
 
     /// Like [`Pki::reissue`], but only if `NAME.crt` expires soon, is not yet valid, or was not issued by the
@@ -183,39 +178,54 @@ impl Pki {
     /// # Errors
     /// Returns a [`PkiError`] if a file is inaccessible, or if signing fails.
     pub fn renew(&self, name: &str) -> Result<(), PkiError> {
-        self.managed_subject(name)?.map_or(Ok(()), |subject| self.load_or_issue(name, &subject).map(drop))
+        if let Some(subject) = self.managed_subject(name)? {
+            self.load_or_issue(name, &subject)?;
+        }
+        Ok(())
     }
 
     /// Returns the subject of `NAME.crt` if it is a leaf certificate that this crate issued.
     fn managed_subject(&self, name: &str) -> Result<Option<Subject>, PkiError> {
-        let is_managed_leaf =
-            |pem: &String| Certificate::parse(pem).is_some_and(|found| found.is_managed() && !found.is_ca);
-        Ok(files::read(&self.dir.join(format!("{name}.crt")))?
-            .filter(is_managed_leaf)
-            .and_then(|pem| Subject::from_cert_pem(&pem)))
+        let Some(pem) = files::read(&self.dir.join(format!("{name}.crt")))? else { return Ok(None) };
+        match Certificate::parse(&pem) {
+            Some(found) if found.is_managed() && !found.is_ca => Ok(Subject::from_cert_pem(&pem)),
+            _ => Ok(None),
+        }
     }
 
     fn load_or_issue(&self, name: &str, subject: &Subject) -> Result<Identity, PkiError> {
         let _lock = files::lock(&self.dir)?;
-        let [cert, key] = ["crt", "key"].map(|extension| self.dir.join(format!("{name}.{extension}")));
-        let Some(cert_pem) = files::read(&cert)? else { return self.issue(name, subject) };
-        let found = Certificate::parse(&cert_pem)
-            .ok_or(PkiError::Malformed { path: cert, wanted: "a certificate" })?;
-        match (files::read(&key)?.map(|key_pem| Identity { cert_pem, key_pem }), found.is_managed()) {
-            (Some(identity), false) => Ok(identity),
-            (None, false) => Err(PkiError::File { path: key, source: std::io::ErrorKind::NotFound.into() }),
-            (Some(identity), true) if self.authority.is_valid_for(&identity, subject, self.now) => {
-                Ok(identity)
-            }
-            (_, true) => self.issue(name, subject).inspect(|_| {
-                tracing::info!(file = %key.with_extension("crt").display(), "renewed a certificate");
-            }),
+        let cert_path = self.dir.join(format!("{name}.crt"));
+        let key_path = self.dir.join(format!("{name}.key"));
+
+        let Some(cert_pem) = files::read(&cert_path)? else { return self.issue(name, subject) };
+        let Some(certificate) = Certificate::parse(&cert_pem) else {
+            return Err(PkiError::Malformed { path: cert_path, wanted: "a certificate" });
+        };
+        let existing = files::read(&key_path)?.map(|key_pem| Identity { cert_pem, key_pem });
+
+        // The administrator's certificate is never replaced, even if its key is missing.
+        if !certificate.is_managed() {
+            let source = std::io::ErrorKind::NotFound.into();
+            return existing.ok_or(PkiError::File { path: key_path, source });
         }
+        if let Some(identity) = existing
+            && self.authority.is_valid_for(&identity, subject, self.now)
+        {
+            return Ok(identity);
+        }
+
+        let renewed = self.issue(name, subject)?;
+        tracing::info!(file = %cert_path.display(), "renewed a certificate");
+        Ok(renewed)
     }
 
     fn issue(&self, name: &str, subject: &Subject) -> Result<Identity, PkiError> {
-        let no_key = || PkiError::NoKey { path: self.dir.join("ca.key"), name: subject.common_name().into() };
-        let identity = self.authority.sign(subject, self.now).ok_or_else(no_key)??;
+        let Some(signed) = self.authority.sign(subject, self.now) else {
+            let path = self.dir.join("ca.key");
+            return Err(PkiError::NoKey { path, name: subject.common_name().into() });
+        };
+        let identity = signed?;
         files::write_pair(&self.dir, name, &identity)?;
         Ok(identity)
     }
@@ -234,17 +244,22 @@ fn load_or_create_ca(dir: &Path, now: Timestamp) -> Result<CertificateAuthority,
         }
         return Ok(authority);
     }
-    let key_pem = match files::read(&key)? {
-        Some(key_pem) => key_pem,
-        None => {
-            let key_pem = authority::generate_key(CA_COMMON_NAME)?;
-            files::write_secret(&key, &key_pem)?;
-            key_pem
-        }
-    };
+
+    let key_pem = load_or_create_key(&key, CA_COMMON_NAME)?;
     let authority = CertificateAuthority::from_key(&key_pem, CA_COMMON_NAME, now)?;
     files::write_public(&cert, authority.cert_pem())?;
     Ok(authority)
+}
+
+/// Reads the private key at `path`, or generates it if the file is missing. `name` is used in the error.
+fn load_or_create_key(path: &Path, name: &str) -> Result<String, PkiError> {
+    if let Some(key_pem) = files::read(path)? {
+        return Ok(key_pem);
+    }
+
+    let key_pem = authority::generate_key(name)?;
+    files::write_secret(path, &key_pem)?;
+    Ok(key_pem)
 }
 
 #[cfg(test)]

@@ -1,3 +1,5 @@
+//! Replaces the CA and service account keys in steps, so that no component loses trust in another.
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Component, Path};
@@ -41,8 +43,11 @@ pub enum RotationStep {
 #[derive(PartialEq, PartialOrd)]
 enum NewKeyRotationState {
     Absent,
+    /// The block follows an old one, which still signs.
     Trusted,
+    /// The block comes first, and an old one is still trusted.
     Signing,
+    /// The old blocks are gone.
     Alone,
 }
 
@@ -71,10 +76,11 @@ impl Rotation {
         // and new CA.
         let name = format!("{CA_COMMON_NAME}@{}", now.as_second());
         let key = generate_key(CA_COMMON_NAME)?;
-        let path = |file| Path::new(subdir).join(file).display().to_string();
-        self.files
-            .insert(path("ca.crt"), CertificateAuthority::from_key(&key, &name, now)?.cert_pem().to_owned());
-        self.files.insert(path("ca.key"), key);
+        let authority = CertificateAuthority::from_key(&key, &name, now)?;
+
+        let subdir = Path::new(subdir);
+        self.files.insert(subdir.join("ca.crt").display().to_string(), authority.cert_pem().to_owned());
+        self.files.insert(subdir.join("ca.key").display().to_string(), key);
         Ok(self)
     }
 
@@ -107,13 +113,16 @@ impl Rotation {
     pub fn interrupted(dir: &Path) -> Result<Option<RotationStep>, PkiError> {
         let Some(rotation) = Self::read(dir)? else { return Ok(None) };
         let states = rotation.entry_states(dir)?;
-        Ok(match states.contains(&NewKeyRotationState::Signing) {
-            true => states
-                .iter()
-                .any(|state| *state < NewKeyRotationState::Signing)
-                .then_some(RotationStep::Switched),
-            false => states.contains(&NewKeyRotationState::Absent).then_some(RotationStep::Trusted),
-        })
+
+        // A step edits one file after another, so an interruption leaves some files behind.
+        let has_begun_switch = states.contains(&NewKeyRotationState::Signing);
+        if has_begun_switch && states.iter().any(|state| *state < NewKeyRotationState::Signing) {
+            return Ok(Some(RotationStep::Switched));
+        }
+        if states.contains(&NewKeyRotationState::Absent) {
+            return Ok(Some(RotationStep::Trusted));
+        }
+        Ok(None)
     }
 
     /// Checks that [`trust`](Self::trust) would accept these keys, and changes nothing.
@@ -127,7 +136,10 @@ impl Rotation {
                 "holds another rotation: finish or abort that first",
             ));
         }
-        self.files.iter().try_for_each(|(file, new)| validate_new_entry(dir, file, new))
+        for (file, new) in &self.files {
+            validate_new_entry(dir, file, new)?;
+        }
+        Ok(())
     }
 
     /// Step 1: makes `dir` trust the new keys in addition to the old ones.
@@ -139,7 +151,12 @@ impl Rotation {
         let _lock = files::lock(dir)?;
         self.validate(dir)?;
         files::write_secret(&dir.join(ROTATION_FILE), &serde_json::json!(self).to_string())?;
-        self.edit_files(dir, |list, new| list.extend((!list.contains(new)).then(|| new.clone())))
+        self.edit_files(dir, |list, new| {
+            // An interrupted attempt may have added the entry already.
+            if !list.contains(new) {
+                list.push(new.clone());
+            }
+        })
     }
 
     /// Step 2: starts signing with the new keys. [`Pki`](super::Pki) reissues each certificate when it is
@@ -195,22 +212,27 @@ impl Rotation {
     }
 
     fn entry_states(&self, dir: &Path) -> Result<Vec<NewKeyRotationState>, PkiError> {
-        let state = |(file, new): (&String, &String)| {
+        let mut states = Vec::new();
+        for (file, new) in &self.files {
             let list = read_pem_entries(&dir.join(file))?;
-            Ok(match list.iter().position(|entry| entry == new) {
+            let state = match list.iter().position(|entry| entry == new) {
                 None => NewKeyRotationState::Absent,
                 Some(0) if list.len() == 1 => NewKeyRotationState::Alone,
                 Some(0) => NewKeyRotationState::Signing,
                 Some(_) => NewKeyRotationState::Trusted,
-            })
-        };
-        self.files.iter().map(state).collect()
+            };
+            states.push(state);
+        }
+        Ok(states)
     }
 
     fn read(dir: &Path) -> Result<Option<Self>, PkiError> {
         let path = dir.join(ROTATION_FILE);
-        let parsed = files::read(&path)?.map(|text| serde_json::from_str(&text)).transpose();
-        parsed.map_err(|_| PkiError::Malformed { path, wanted: "a key rotation" })
+        let Some(text) = files::read(&path)? else { return Ok(None) };
+        match serde_json::from_str(&text) {
+            Ok(rotation) => Ok(Some(rotation)),
+            Err(_) => Err(PkiError::Malformed { path, wanted: "a key rotation" }),
+        }
     }
 
     fn in_progress(dir: &Path) -> Result<Self, PkiError> {
@@ -223,28 +245,39 @@ impl Rotation {
         // and key.
         let subdirs = self.files.keys().filter_map(|file| file.strip_suffix("/ca.key"));
         let _locks = subdirs.map(|subdir| files::lock(&dir.join(subdir))).collect::<Result<Vec<_>, _>>()?;
+
         for (file, new) in &self.files {
             let path = dir.join(file);
-            let write = if file.ends_with(".crt") { files::write_public } else { files::write_secret };
             let mut list = read_pem_entries(&path)?;
             change(&mut list, new);
-            write(&path, &list.concat())?;
+
+            if file.ends_with(".crt") {
+                files::write_public(&path, &list.concat())?;
+            } else {
+                files::write_secret(&path, &list.concat())?;
+            }
         }
         Ok(())
     }
 }
 
 fn validate_new_entry(dir: &Path, file: &str, new: &str) -> Result<(), PkiError> {
+    // A rotation may come from another machine, so its paths must not lead out of the directory.
     let path = dir.join(file);
     let is_below = Path::new(file).components().all(|part| matches!(part, Component::Normal(_)));
     if !is_below || pem_blocks(new) != [new] {
         return Err(rotation_error(&path, "is no file of a PKI, or its new entry is damaged"));
     }
-    let is_managed = |pem: &String| Certificate::parse(pem).is_some_and(|ca| ca.is_managed());
-    match read_pem_entries(&path)?.iter().all(is_managed) || !file.ends_with(".crt") {
-        true => Ok(()),
-        false => Err(rotation_error(&path, "holds a CA that was not issued here, which is never replaced")),
+
+    let entries = read_pem_entries(&path)?;
+    if file.ends_with(".crt") && !entries.iter().all(|pem| is_managed(pem)) {
+        return Err(rotation_error(&path, "holds a CA that was not issued here, which is never replaced"));
     }
+    Ok(())
+}
+
+fn is_managed(cert_pem: &str) -> bool {
+    Certificate::parse(cert_pem).is_some_and(|certificate| certificate.is_managed())
 }
 
 fn read_pem_entries(path: &Path) -> Result<Vec<String>, PkiError> {

@@ -16,27 +16,41 @@ const PEM_LINE_BYTES: usize = 48;
 
 /// Returns a PKCS#8 elliptic curve key as `EC PRIVATE KEY`, and any other text unchanged.
 pub(super) fn to_sec1(key_pem: &str) -> String {
-    let pkcs8 = parse_x509_pem(key_pem.as_bytes()).ok().filter(|(_, pem)| pem.label == "PRIVATE KEY");
-    let Some(der) = pkcs8.and_then(|(_, pem)| ec_private_key(&pem.contents)) else {
-        return key_pem.to_owned();
-    };
-    let lines: Vec<String> = der.chunks(PEM_LINE_BYTES).map(|line| STANDARD.encode(line)).collect();
-    format!("-----BEGIN EC PRIVATE KEY-----\n{}\n-----END EC PRIVATE KEY-----\n", lines.join("\n"))
+    if let Ok((_, pem)) = parse_x509_pem(key_pem.as_bytes())
+        && pem.label == "PRIVATE KEY"
+        && let Some(der) = ec_private_key(&pem.contents)
+    {
+        let lines: Vec<String> = der.chunks(PEM_LINE_BYTES).map(|line| STANDARD.encode(line)).collect();
+        format!("-----BEGIN EC PRIVATE KEY-----\n{}\n-----END EC PRIVATE KEY-----\n", lines.join("\n"))
+    } else {
+        key_pem.to_owned()
+    }
 }
 
 /// Extracts the `ECPrivateKey`, and adds the curve, which PKCS#8 keeps outside of it.
 fn ec_private_key(pkcs8: &[u8]) -> Option<Vec<u8>> {
-    let (_version, fields) = split_element(split_element(pkcs8)?.0)?;
-    let (algorithm, fields) = split_element(fields)?;
-    let (_, curve) = split_element(algorithm).filter(|(identifier, _)| *identifier == EC_PUBLIC_KEY)?;
-    let (key, _attributes) = split_element(fields)?;
+    // PrivateKeyInfo ::= SEQUENCE { version, privateKeyAlgorithm, privateKey, attributes OPTIONAL }
+    let (fields, _) = split_element(pkcs8)?;
+    let (_version, rest) = split_element(fields)?;
+    let (algorithm, rest) = split_element(rest)?;
+    let (key, _attributes) = split_element(rest)?;
+
+    let (identifier, curve) = split_element(algorithm)?;
+    if identifier != EC_PUBLIC_KEY {
+        return None;
+    }
+
+    // ECPrivateKey ::= SEQUENCE { version, privateKey, parameters OPTIONAL, publicKey OPTIONAL }
     let (key_fields, _) = split_element(key)?;
-    let (_scalar, optional) = split_element(split_element(key_fields)?.1)?;
+    let (_version, rest) = split_element(key_fields)?;
+    let (_scalar, optional) = split_element(rest)?;
     if optional.first() == Some(&PARAMETERS) {
         return Some(key.to_vec());
     }
+
     let required = key_fields.strip_suffix(optional)?;
-    encode_element(SEQUENCE, &[required, &encode_element(PARAMETERS, curve)?, optional].concat())
+    let parameters = encode_element(PARAMETERS, curve)?;
+    encode_element(SEQUENCE, &[required, &parameters, optional].concat())
 }
 
 /// Returns the content of the first DER element, and the bytes after that element.
@@ -46,6 +60,7 @@ fn split_element(der: &[u8]) -> Option<(&[u8], &[u8])> {
 
 /// Encodes a DER element of less than 256 bytes, which is enough for P-521.
 fn encode_element(tag: u8, content: &[u8]) -> Option<Vec<u8>> {
+    // From 128 on, DER first gives the number of length bytes, with the high bit set.
     let header = match u8::try_from(content.len()).ok()? {
         length @ ..0x80 => vec![tag, length],
         length => vec![tag, 0x81, length],

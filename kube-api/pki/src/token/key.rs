@@ -1,5 +1,4 @@
 //! Public keys for verifying JWT signatures.
-#![expect(missing_docs, reason = "internal")]
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -19,9 +18,11 @@ pub struct PublicKey {
 impl PublicKey {
     /// Parses a DER `SubjectPublicKeyInfo`. The key ID is its SHA-256 hash, as upstream.
     pub fn from_der(der: &[u8]) -> Result<Self, TokenError> {
+        let material = VerifyingKey::from_der(der).ok_or(TokenError::Key)?;
         // Kubernetes does not support Ed25519 keys for tokens.
-        let material =
-            VerifyingKey::from_der(der).filter(|key| !key.supports("EdDSA")).ok_or(TokenError::Key)?;
+        if material.supports("EdDSA") {
+            return Err(TokenError::Key);
+        }
         Ok(Self { id: URL_SAFE_NO_PAD.encode(Sha256::digest(der)), material })
     }
 
@@ -53,10 +54,14 @@ impl PublicKey {
     /// Returns whether `id` is this key's ID. Also accepts the legacy ID of early releases (the hash of the
     /// bare EC point), so that their tokens stay valid until they expire.
     pub(crate) fn has_key_id(&self, id: &str) -> bool {
-        self.id == id
-            || matches!(&self.material, VerifyingKey::Ec(_, point) if URL_SAFE_NO_PAD.encode(Sha256::digest(point)) == id)
+        if self.id == id {
+            return true;
+        }
+        let VerifyingKey::Ec(_, point) = &self.material else { return false };
+        URL_SAFE_NO_PAD.encode(Sha256::digest(point)) == id
     }
 
+    /// Returns the key ID, which a token names in its `kid` header.
     pub fn id(&self) -> &str {
         &self.id
     }

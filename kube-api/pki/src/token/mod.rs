@@ -4,7 +4,6 @@
 //! still exists. Supported keys are RSA (`RS256`), P-256 (`ES256`) and P-384 (`ES384`), plus P-521 (`ES512`)
 //! for verification only. A token is rejected unless its header names a trusted key and an algorithm that
 //! fits that key.
-#![expect(missing_docs, reason = "internal")]
 
 mod claims;
 mod key;
@@ -96,6 +95,7 @@ impl Signer {
         &self.issuer
     }
 
+    /// Returns the key that verifies this signer's tokens.
     pub fn public(&self) -> &PublicKey {
         &self.public
     }
@@ -134,12 +134,15 @@ impl Signer {
         if !signed.is_signed_by(&self.public) {
             return Err(TokenError::Signature);
         }
+
         let claims: Claims = signed.claims()?;
-        match claims {
-            claims if claims.iss != self.issuer => Err(TokenError::Issuer),
-            claims if now >= claims.exp || now < claims.nbf => Err(TokenError::Time),
-            claims => Ok(claims),
+        if claims.iss != self.issuer {
+            return Err(TokenError::Issuer);
         }
+        if now >= claims.exp || now < claims.nbf {
+            return Err(TokenError::Time);
+        }
+        Ok(claims)
     }
 }
 

@@ -1,5 +1,4 @@
 //! Parses JSON Web Tokens in compact serialization.
-#![expect(missing_docs, reason = "internal")]
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -35,6 +34,10 @@ fn decode(part: &str) -> Result<Vec<u8>, TokenError> {
 }
 
 impl<'t> UnverifiedToken<'t> {
+    /// Splits and decodes a token, without verifying it.
+    ///
+    /// # Errors
+    /// Fails if the token is too long or malformed, or if its header has critical extensions.
     pub fn parse(token: &'t str) -> Result<Self, TokenError> {
         if token.len() > MAX_TOKEN_BYTES {
             return Err(TokenError::Malformed);
@@ -49,6 +52,7 @@ impl<'t> UnverifiedToken<'t> {
         Ok(Self { header, signing_input: message, claims: decode(claims)?, signature: decode(signature)? })
     }
 
+    /// Returns the `alg` header.
     pub fn algorithm(&self) -> &str {
         &self.header.alg
     }
@@ -68,6 +72,10 @@ impl<'t> UnverifiedToken<'t> {
         self.claims::<IssuerClaim>().map(|issued| issued.iss).unwrap_or_default()
     }
 
+    /// Deserializes the unverified claims.
+    ///
+    /// # Errors
+    /// Returns [`TokenError::Malformed`] if they do not match `T`.
     pub fn claims<T: DeserializeOwned>(&self) -> Result<T, TokenError> {
         serde_json::from_slice(&self.claims).map_err(|_| TokenError::Malformed)
     }

@@ -81,72 +81,95 @@ impl EgressSelectorFile {
 }
 
 impl Connection {
+    /// Returns the configured proxy, or `None` for direct connections.
     fn proxy(&self, path: &str) -> Result<Option<EgressProxy>, FieldError> {
-        let at = |field: &str| format!("{path}.{field}");
-        let socket = |uds: &UdsTransport| match uds.uds_name.as_str() {
-            "" => Err(FieldError::required(at("transport.uds.udsName"), "")),
-            name => Ok(name.to_owned()),
-        };
-        let transport = self.transport.as_ref().map(|transport| (&transport.tcp, &transport.uds));
-        Ok(Some(match (self.proxy_protocol.as_str(), transport) {
-            ("Direct", None) => return Ok(None),
-            ("GRPC", Some((_, Some(uds)))) => EgressProxy::Grpc(socket(uds)?),
-            ("HTTPConnect", Some((None, Some(uds)))) => EgressProxy::UnixConnect(socket(uds)?),
-            ("HTTPConnect", Some((Some(tcp), None))) => tcp.proxy(&at("transport.tcp"))?,
-            ("Direct", _) => return Err(FieldError::forbidden(at("transport"), "must be absent for Direct")),
-            ("GRPC", _) => return Err(FieldError::required(at("transport.uds"), "must be set for GRPC")),
+        let transport_path = format!("{path}.transport");
+        match (self.proxy_protocol.as_str(), &self.transport) {
+            ("Direct", None) => Ok(None),
+            ("Direct", Some(_)) => Err(FieldError::forbidden(transport_path, "must be absent for Direct")),
+
+            ("GRPC", Some(Transport { uds: Some(uds), .. })) => {
+                Ok(Some(EgressProxy::Grpc(uds.socket(&transport_path)?)))
+            }
+            ("GRPC", _) => Err(FieldError::required(format!("{transport_path}.uds"), "must be set for GRPC")),
+
+            ("HTTPConnect", Some(Transport { tcp: None, uds: Some(uds) })) => {
+                Ok(Some(EgressProxy::UnixConnect(uds.socket(&transport_path)?)))
+            }
+            ("HTTPConnect", Some(Transport { tcp: Some(tcp), uds: None })) => {
+                Ok(Some(tcp.proxy(&format!("{transport_path}.tcp"))?))
+            }
             ("HTTPConnect", _) => {
-                return Err(FieldError::required(at("transport"), "exactly one of tcp and uds must be set"));
+                Err(FieldError::required(transport_path, "exactly one of tcp and uds must be set"))
             }
+
             (other, _) => {
-                return Err(FieldError::not_supported(
-                    at("proxyProtocol"),
-                    other,
-                    &["Direct", "HTTPConnect", "GRPC"],
-                ));
+                let supported = ["Direct", "HTTPConnect", "GRPC"];
+                Err(FieldError::not_supported(format!("{path}.proxyProtocol"), other, &supported))
             }
-        }))
+        }
+    }
+}
+
+impl UdsTransport {
+    fn socket(&self, transport_path: &str) -> Result<String, FieldError> {
+        if self.uds_name.is_empty() {
+            return Err(FieldError::required(format!("{transport_path}.uds.udsName"), ""));
+        }
+        Ok(self.uds_name.clone())
     }
 }
 
 impl TcpTransport {
     fn proxy(&self, path: &str) -> Result<EgressProxy, FieldError> {
-        let invalid_url = || {
-            FieldError::invalid(
-                format!("{path}.url"),
-                self.url.as_str(),
-                "must be http:// or https:// with HOST:PORT",
-            )
+        let url: Uri = self.url.parse().map_err(|_| self.invalid_url(path))?;
+        let (Some(host), Some(port)) = (url.host(), url.port_u16()) else {
+            return Err(self.invalid_url(path));
         };
-        let url: Uri = self.url.parse().map_err(|_| invalid_url())?;
-        let (host, port) = url.host().zip(url.port_u16()).ok_or_else(invalid_url)?;
-        let path = format!("{path}.tlsConfig");
+
+        let tls_path = format!("{path}.tlsConfig");
         let tls = match (url.scheme_str(), &self.tls_config) {
             (Some("http"), None) => None,
-            (Some("https"), Some(tls)) => Some(tls.load(host, &path)?),
-            (Some("http"), Some(_)) => return Err(FieldError::forbidden(path, "must be absent for http://")),
-            (Some("https"), None) => return Err(FieldError::required(path, "must be set for https://")),
-            _ => return Err(invalid_url()),
+            (Some("https"), Some(tls)) => Some(tls.load(host, &tls_path)?),
+            (Some("http"), Some(_)) => {
+                return Err(FieldError::forbidden(tls_path, "must be absent for http://"));
+            }
+            (Some("https"), None) => return Err(FieldError::required(tls_path, "must be set for https://")),
+            _ => return Err(self.invalid_url(path)),
         };
         Ok(EgressProxy::TcpConnect { host: host.to_owned(), port, tls })
+    }
+
+    fn invalid_url(&self, path: &str) -> FieldError {
+        let detail = "must be http:// or https:// with HOST:PORT";
+        FieldError::invalid(format!("{path}.url"), self.url.as_str(), detail)
     }
 }
 
 impl TlsConfig {
     fn load(&self, host: &str, path: &str) -> Result<ProxyTls, FieldError> {
-        let read = |field: &str, file: &str| match file {
-            "" => Err(FieldError::required(format!("{path}.{field}"), "")),
-            file => kube_shared_base::text::read(Path::new(file))
-                .map_err(|error| FieldError::invalid(format!("{path}.{field}"), file, error.to_string())),
+        // Without a bundle, the system's CAs are trusted.
+        let ca = match self.ca_bundle.as_str() {
+            "" => None,
+            file => Some(read_file(file, format!("{path}.caBundle"))?),
         };
-        let ca = (!self.ca_bundle.is_empty()).then(|| read("caBundle", &self.ca_bundle)).transpose()?;
         let identity = Identity {
-            cert_pem: read("clientCert", &self.client_cert)?,
-            key_pem: read("clientKey", &self.client_key)?,
+            cert_pem: read_file(&self.client_cert, format!("{path}.clientCert"))?,
+            key_pem: read_file(&self.client_key, format!("{path}.clientKey"))?,
         };
         let config = client_config(ca.as_deref(), Some(&identity))
-            .map_err(|error| FieldError::invalid(path, "<omitted>", error))?;
+            .map_err(|error| FieldError::invalid(path, "<omitted>", error.to_string()))?;
+
         let server_name = if self.tls_server_name.is_empty() { host } else { &self.tls_server_name };
         Ok(ProxyTls { server_name: server_name.to_owned(), config })
     }
+}
+
+/// Reads the file that the required field at `field_path` names.
+fn read_file(file: &str, field_path: String) -> Result<String, FieldError> {
+    if file.is_empty() {
+        return Err(FieldError::required(field_path, ""));
+    }
+    kube_shared_base::text::read(Path::new(file))
+        .map_err(|error| FieldError::invalid(field_path, file, error.to_string()))
 }

@@ -22,7 +22,7 @@ const CLOSE_REQ: i32 = 2;
 const CLOSE_RSP: i32 = 3;
 const DATA: i32 = 4;
 
-/// A type, and the one payload that belongs to it.
+/// A message of the proxy protocol. `kind` is one of the constants above, and tells which payload is set.
 #[derive(Message)]
 struct Packet {
     #[prost(int32, tag = "1")]
@@ -79,23 +79,32 @@ struct Tunnel {
 /// Opens a tunnel to `address` through the proxy server at `socket`.
 pub(super) async fn dial(socket: &str, address: &str) -> io::Result<Stream> {
     let failed = |error: GrpcError| io::Error::other(error.to_string());
-    let random = (uuid::Uuid::new_v4().as_u64_pair().1 >> 1).cast_signed();
-    let request = DialRequest { protocol: "tcp".to_owned(), address: address.to_owned(), random };
+    let request = DialRequest { protocol: "tcp".to_owned(), address: address.to_owned(), random: dial_id() };
     let request = Packet { kind: DIAL_REQ, dial_request: Some(request), ..Packet::default() };
+
     // The proxy sends its response headers only after the first packet.
     let (mut outgoing, packets) = mpsc::channel(1);
     outgoing.try_send(request).map_err(|error| io::Error::other(error.into_send_error()))?;
     let client = UnixGrpcClient::new(socket, Duration::MAX);
     let mut incoming = client.stream::<_, Packet>("/ProxyService/Proxy", packets).await.map_err(failed)?;
-    let response = incoming.next().await.transpose().map_err(failed)?.and_then(|packet| packet.dial_response);
-    let DialResponse { error, connect_id } =
-        response.ok_or_else(|| io::Error::other("the proxy closed the dial"))?;
-    if !error.is_empty() {
-        return Err(io::Error::other(error));
+
+    let first = incoming.next().await.transpose().map_err(failed)?;
+    let Some(response) = first.and_then(|packet| packet.dial_response) else {
+        return Err(io::Error::other("the proxy closed the dial"));
+    };
+    if !response.error.is_empty() {
+        return Err(io::Error::other(response.error));
     }
+
     let (near, far) = tokio::io::duplex(CHUNK_SIZE);
-    tokio::spawn(Tunnel { connect_id, outgoing, incoming }.relay(far));
+    tokio::spawn(Tunnel { connect_id: response.connect_id, outgoing, incoming }.relay(far));
     Ok(Stream::new(near))
+}
+
+/// Returns a random number that is not negative.
+fn dial_id() -> i64 {
+    let (_, bits) = uuid::Uuid::new_v4().as_u64_pair();
+    (bits >> 1).cast_signed()
 }
 
 impl Tunnel {
@@ -116,6 +125,7 @@ impl Tunnel {
                 close_request: Some(CloseRequest { connect_id }),
                 ..Packet::default()
             };
+            // The proxy's confirmation ends `down`. If it never comes, the sleep ends the tunnel.
             let _closed = tokio::time::timeout(CLOSE_TIMEOUT, outgoing.send(close)).await;
             tokio::time::sleep(CLOSE_TIMEOUT).await;
         };

@@ -56,15 +56,20 @@ impl EgressProxy {
         let span = Span::child(format_args!("Proxy via {protocol} protocol over {transport}"))
             .with("address", &address);
         let labels = [("protocol", protocol), ("transport", transport)];
+
         let started = Instant::now();
         DIALS.get_or_create(&labels).inc();
         let opened = timeout(DIAL_TIMEOUT, self.open_tunnel(&address)).await;
-        let stream = opened.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(|error| {
-            span.record_error(&error);
-            io::Error::new(error.kind(), format!("dial {address} through the egress proxy: {error}"))
-        })?;
-        DURATIONS.get_or_create(&labels).observe(started.elapsed().as_secs_f64());
-        Ok(stream)
+        match opened.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            Ok(stream) => {
+                DURATIONS.get_or_create(&labels).observe(started.elapsed().as_secs_f64());
+                Ok(stream)
+            }
+            Err(error) => {
+                span.record_error(&error);
+                Err(io::Error::new(error.kind(), format!("dial {address} through the egress proxy: {error}")))
+            }
+        }
     }
 
     async fn open_tunnel(&self, address: &str) -> io::Result<Stream> {

@@ -1,3 +1,5 @@
+//! Forwards a request to a kubelet, and relays the connection if both sides upgrade it.
+
 use bytes::Bytes;
 use http::header::{
     AUTHORIZATION, CONNECTION, CONTENT_TYPE, COOKIE, HOST, HeaderMap, HeaderName, HeaderValue,
@@ -52,28 +54,48 @@ where
     B: http_body::Body<Data = Bytes> + Send + Unpin + 'static,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
-    let upgrade = ProtocolUpgrade::from_request(&request).map_err(|why| NodeError::Upgrade { why })?;
-    let upgrade = match request.extensions().get::<KubeletAcceptsWebSockets>() {
-        Some(_) => upgrade.map(ProtocolUpgrade::without_tunnel),
-        None => upgrade,
-    };
+    let mut upgrade = ProtocolUpgrade::from_request(&request)?;
+    if request.extensions().get::<KubeletAcceptsWebSockets>().is_some() {
+        upgrade = upgrade.map(ProtocolUpgrade::without_tunnel);
+    }
     let client = ClientUpgrade::take(&mut request);
     let path: PathAndQuery = path.parse().map_err(|_| NodeError::Path { path: path.into() })?;
+
     let connection = connector
         .connect(Target::Kubelet { node: node.clone(), verify: true })
         .await
         .map_err(|source| NodeError::Unreachable { node: node.clone(), source })?;
     let response = send(connection, node, kubelet_request(request, path, node, upgrade.as_ref())).await?;
-    let invalid_response = |status| NodeError::Answer { node: node.clone(), status };
-    match (response.status(), upgrade) {
-        (status @ StatusCode::SWITCHING_PROTOCOLS, Some(upgrade)) => {
-            complete_upgrade(response, upgrade, client).ok_or_else(|| invalid_response(status))
-        }
-        (status, _) if status.is_informational() || status.is_redirection() => Err(invalid_response(status)),
-        (status, Some(_)) if status.is_success() => Err(invalid_response(status)),
-        (_, Some(_)) => Ok(rejected_upgrade_response(response)),
-        (_, None) => Ok(response.map(BodyExt::boxed_unsync)),
+    if let Some(upgrade) = upgrade {
+        return upgrade_response(response, upgrade, client, node);
     }
+
+    // A kubelet has no legitimate reason to redirect, or to switch protocols unasked.
+    let status = response.status();
+    if status.is_informational() || status.is_redirection() {
+        return Err(NodeError::Answer { node: node.clone(), status });
+    }
+    Ok(response.map(BodyExt::boxed_unsync))
+}
+
+/// Handles a backend's response to an upgrade request. Only a switch to the requested protocol or an error status is
+/// passed on to the client.
+pub(super) fn upgrade_response(
+    response: Response<Incoming>,
+    upgrade: ProtocolUpgrade,
+    client: ClientUpgrade,
+    backend: &NodeAddress,
+) -> Result<Response<NodeBody>, NodeError> {
+    let status = response.status();
+    if status.as_u16() >= 400 {
+        return Ok(rejected_upgrade_response(response));
+    }
+    if status == StatusCode::SWITCHING_PROTOCOLS
+        && let Some(switching) = complete_upgrade(response, upgrade, client)
+    {
+        return Ok(switching);
+    }
+    Err(NodeError::Answer { node: backend.clone(), status })
 }
 
 /// Sends one HTTP/1.1 request over a dedicated connection.
@@ -120,18 +142,19 @@ fn kubelet_request<B>(
 
 /// Removes the authorization, front proxy and impersonation headers, which are meant only for this server.
 pub(crate) fn strip_identity_headers(headers: &mut HeaderMap) {
-    let is_identity_header = |name: &HeaderName| {
-        name.as_str().starts_with("x-remote-") || name.as_str().starts_with("impersonate-")
-    };
     let private: Vec<_> = headers.keys().filter(|name| is_identity_header(name)).cloned().collect();
     for name in private.iter().chain(&[AUTHORIZATION, PROXY_AUTHORIZATION]) {
         headers.remove(name);
     }
 }
 
+fn is_identity_header(name: &HeaderName) -> bool {
+    name.as_str().starts_with("x-remote-") || name.as_str().starts_with("impersonate-")
+}
+
 /// Relays between the two connections once both have switched protocols, and returns the 101 response for the
 /// client. Returns `None` if the kubelet switched to a protocol other than the requested one.
-pub(super) fn complete_upgrade(
+fn complete_upgrade(
     mut response: Response<Incoming>,
     upgrade: ProtocolUpgrade,
     client: ClientUpgrade,
@@ -157,11 +180,13 @@ pub(super) fn complete_upgrade(
 
 /// Builds the response for an upgrade that the kubelet rejected. Keeps only its status, body and content
 /// type, and closes the connection.
-pub(super) fn rejected_upgrade_response(response: Response<Incoming>) -> Response<NodeBody> {
+fn rejected_upgrade_response(response: Response<Incoming>) -> Response<NodeBody> {
     let (mut parts, body) = response.into_parts();
     let content_type = parts.headers.remove(CONTENT_TYPE);
     parts.headers.clear();
-    content_type.map(|content_type| parts.headers.insert(CONTENT_TYPE, content_type));
+    if let Some(content_type) = content_type {
+        parts.headers.insert(CONTENT_TYPE, content_type);
+    }
     parts.headers.insert(CONNECTION, HeaderValue::from_static("close"));
     Response::from_parts(parts, body.boxed_unsync())
 }

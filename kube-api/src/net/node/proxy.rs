@@ -1,15 +1,15 @@
+//! Proxies requests to backends other than kubelets: pods, Services and extension API servers.
+
 use bytes::Bytes;
 use http::header::{
     ACCEPT_ENCODING, CONNECTION, HOST, HeaderMap, HeaderName, HeaderValue, TE, TRAILER, TRANSFER_ENCODING,
     UPGRADE,
 };
-use http::{Request, Response, StatusCode, Uri};
+use http::{Request, Response, Uri};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 
-use super::forward::{
-    ClientUpgrade, complete_upgrade, rejected_upgrade_response, send, strip_identity_headers,
-};
+use super::forward::{ClientUpgrade, send, strip_identity_headers, upgrade_response};
 use super::upgrade::{ProtocolUpgrade, header_tokens};
 use super::{Connection, NodeAddress, NodeBody, NodeError};
 
@@ -56,10 +56,10 @@ where
     B: http_body::Body,
     F: Future<Output = Result<Response<Incoming>, NodeError>>,
 {
-    let upgrade = ProtocolUpgrade::from_request(&request)
-        .map_err(|why| NodeError::Upgrade { why })?
-        .map(ProtocolUpgrade::without_tunnel);
+    // Only a kubelet needs SPDY unwrapped from a WebSocket. Other backends get the upgrade that the client sent.
+    let upgrade = ProtocolUpgrade::from_request(&request)?.map(ProtocolUpgrade::without_tunnel);
     let client = ClientUpgrade::take(&mut request);
+
     let (mut parts, body) = request.into_parts();
     parts.uri = path.parse::<Uri>().map_err(|_| NodeError::Path { path: path.to_owned() })?;
     sanitize_headers(&mut parts.headers);
@@ -70,27 +70,27 @@ where
     }
     parts.version = http::Version::HTTP_11;
     parts.extensions = http::Extensions::new();
-    let response = send(Request::from_parts(parts, body)).await?;
-    let invalid_response = |status| NodeError::Answer { node: target.clone(), status };
-    match (response.status(), upgrade) {
-        (status @ StatusCode::SWITCHING_PROTOCOLS, Some(upgrade)) => {
-            complete_upgrade(response, upgrade, client).ok_or_else(|| invalid_response(status))
-        }
-        (status, Some(_)) if status.as_u16() < 400 => Err(invalid_response(status)),
-        (_, Some(_)) => Ok(rejected_upgrade_response(response)),
-        (status, None) if status.is_informational() => Err(invalid_response(status)),
-        (_, None) => {
-            let mut response = response.map(BodyExt::boxed_unsync);
-            strip_hop_by_hop_headers(response.headers_mut());
-            Ok(response)
-        }
+
+    let mut response = send(Request::from_parts(parts, body)).await?;
+    if let Some(upgrade) = upgrade {
+        return upgrade_response(response, upgrade, client, target);
     }
+
+    let status = response.status();
+    if status.is_informational() {
+        return Err(NodeError::Answer { node: target.clone(), status });
+    }
+    strip_hop_by_hop_headers(response.headers_mut());
+    Ok(response.map(BodyExt::boxed_unsync))
 }
 
+/// Removes the standard hop-by-hop headers, and those that the `Connection` header names.
 fn strip_hop_by_hop_headers(headers: &mut HeaderMap) {
-    let named = header_tokens(headers, &CONNECTION).filter_map(|name| name.parse().ok());
-    let named: Vec<HeaderName> = named.collect();
-    named.iter().chain(&HOP_BY_HOP_HEADERS).for_each(|name| _ = headers.remove(name));
+    let named: Vec<HeaderName> =
+        header_tokens(headers, &CONNECTION).filter_map(|name| name.parse().ok()).collect();
+    for name in named.iter().chain(&HOP_BY_HOP_HEADERS) {
+        headers.remove(name);
+    }
 }
 
 fn sanitize_headers(headers: &mut HeaderMap) {
@@ -98,7 +98,9 @@ fn sanitize_headers(headers: &mut HeaderMap) {
     strip_hop_by_hop_headers(headers);
     let forwarded: Vec<_> =
         headers.keys().filter(|name| name.as_str().starts_with(X_FORWARDED_PREFIX)).cloned().collect();
-    forwarded.iter().for_each(|name| _ = headers.remove(name));
+    for name in &forwarded {
+        headers.remove(name);
+    }
 }
 
 fn set_proxy_headers(headers: &mut HeaderMap, uri: &str) {

@@ -18,7 +18,8 @@ pub(crate) async fn linger(mut client: impl AsyncRead + AsyncWrite + Unpin) {
         client.shutdown().await?;
         copy(&mut client, &mut sink()).await
     };
-    let _ignored = timeout(LINGER_TIMEOUT, drain).await;
+    // After an error or the timeout, there is nothing left to do but close the connection.
+    let _ = timeout(LINGER_TIMEOUT, drain).await;
 }
 
 /// Copies bytes in both directions. The client receives everything that the kubelet sent, even if the kubelet
@@ -30,14 +31,18 @@ pub(super) async fn relay(
     let (mut from_client, mut to_client) = split(client);
     let (mut from_kubelet, mut to_kubelet) = split(kubelet);
     let up = async {
-        let _copy_result = copy_in_batches(&mut from_client, &mut to_kubelet).await;
-        let _ignored = to_kubelet.shutdown().await;
+        // A kubelet that has stopped reading may still have output on its way, so these errors end nothing. The
+        // client's further input is discarded.
+        let _ = copy_in_batches(&mut from_client, &mut to_kubelet).await;
+        let _ = to_kubelet.shutdown().await;
         copy(&mut from_client, &mut sink()).await.map(drop)
     };
     let down = async {
+        // The outer result is that of the shutdown. A failed copy is reported only after lingering.
         let copied = copy_in_batches(&mut from_kubelet, &mut to_client).await;
         to_client.shutdown().await.and(Ok(copied))
     };
+
     tokio::pin!(up, down);
     tokio::select! {
         hung_up = &mut up => {
@@ -46,7 +51,8 @@ pub(super) async fn relay(
         }
         sent = &mut down => {
             let copied = sent?;
-            let _ignored = timeout(LINGER_TIMEOUT, up).await;
+            // Everything is sent, so it does not matter how the client's side ends.
+            let _ = timeout(LINGER_TIMEOUT, up).await;
             copied
         }
     }

@@ -49,15 +49,15 @@ impl TlsConnector {
     }
 
     fn with_verifier(identity: &Identity, verifier: Verifier) -> Result<Self, TlsError> {
-        let pem = |what| move |_| TlsError::Pem { what };
-        let mismatch = |error: rustls::Error| TlsError::Mismatch(error.into());
         let cert = CertificateDer::from_pem_slice(identity.cert_pem.as_bytes())
-            .map_err(pem("the client certificate"))?;
-        let key =
-            PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes()).map_err(pem("the client key"))?;
-        let config =
-            verifier.client_config().and_then(|builder| builder.with_client_auth_cert(vec![cert], key));
-        let config = config.map_err(mismatch)?;
+            .map_err(|_| TlsError::Pem { what: "the client certificate" })?;
+        let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes())
+            .map_err(|_| TlsError::Pem { what: "the client key" })?;
+
+        let config = verifier
+            .client_config()
+            .and_then(|builder| builder.with_client_auth_cert(vec![cert], key))
+            .map_err(|error| TlsError::Mismatch(error.into()))?;
         Ok(Self { tls: Arc::new(config).into() })
     }
 

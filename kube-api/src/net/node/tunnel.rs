@@ -1,3 +1,5 @@
+//! Unwraps the SPDY that kubectl tunnels through a WebSocket, for kubelets that accept only plain SPDY.
+
 use std::task::Poll;
 
 use bytes::BytesMut;
@@ -38,9 +40,10 @@ async fn copy_bidirectional(socket: &mut WebSocketStream<TokioIo<Upgraded>>, kub
         let mut buffer = BytesMut::new();
         loop {
             buffer.reserve(CHUNK_SIZE);
-            if !reader.read_buf(&mut buffer).await.is_ok_and(|read| read > 0)
-                || sink.send(Message::Binary(buffer.split().freeze())).await.is_err()
-            {
+            let Ok(1..) = reader.read_buf(&mut buffer).await else { return };
+
+            let message = Message::Binary(buffer.split().freeze());
+            if sink.send(message).await.is_err() {
                 return;
             }
         }
@@ -63,20 +66,24 @@ async fn copy_messages(
         let message = match poll!(messages.next()) {
             Poll::Ready(message) => message,
             Poll::Pending => {
-                is_writable = is_writable && kubelet.flush().await.is_ok();
+                if is_writable {
+                    is_writable = kubelet.flush().await.is_ok();
+                }
                 messages.next().await
             }
         };
 
         match message {
-            Some(Ok(Message::Binary(data))) => {
-                is_writable = is_writable && kubelet.write_all(&data).await.is_ok()
+            Some(Ok(Message::Binary(data))) if is_writable => {
+                is_writable = kubelet.write_all(&data).await.is_ok();
             }
-            Some(Ok(Message::Ping(_) | Message::Pong(_))) => {}
+            Some(Ok(Message::Binary(_) | Message::Ping(_) | Message::Pong(_))) => {}
             _ => break,
         }
     }
-    let _gone = kubelet.flush().await;
+
+    // The tunnel ends either way, so a kubelet that has gone is no error.
+    let _ = kubelet.flush().await;
 }
 
 #[cfg(test)]

@@ -9,6 +9,8 @@ use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 
+use super::NodeError;
+
 const WEBSOCKET: &str = "websocket";
 const SPDY: &str = "SPDY/3.1";
 
@@ -17,7 +19,8 @@ const STREAM_PROTOCOL: HeaderName = HeaderName::from_static("x-stream-protocol-v
 /// The prefix of the WebSocket subprotocol in which a browser passes a bearer token.
 pub(crate) const TOKEN: &str = "base64url.bearer.authorization.k8s.io.";
 /// The prefix and suffix of a WebSocket subprotocol that tunnels SPDY.
-const TUNNEL_AFFIXES: (&str, &str) = ("SPDY/3.1+", ".k8s.io");
+const TUNNEL_PREFIX: &str = "SPDY/3.1+";
+const TUNNEL_SUFFIX: &str = ".k8s.io";
 
 /// The protocol upgrade that a client requested.
 #[derive(Debug, PartialEq, Eq)]
@@ -60,10 +63,8 @@ impl ProtocolUpgrade {
     /// Parses the upgrade that `request` asks for. Returns `None` for an ordinary request.
     ///
     /// # Errors
-    /// Fails with the reason if the upgrade is invalid or unsupported.
-    pub(super) fn from_request<B: http_body::Body>(
-        request: &Request<B>,
-    ) -> Result<Option<Self>, &'static str> {
+    /// Returns [`NodeError::Upgrade`] if the upgrade is invalid or unsupported.
+    pub(super) fn from_request<B: http_body::Body>(request: &Request<B>) -> Result<Option<Self>, NodeError> {
         let headers = request.headers();
         if !is_asked(headers) {
             return Ok(None);
@@ -71,23 +72,29 @@ impl ProtocolUpgrade {
         // An upgrade request must have no body, because the body would reach the kubelet as bytes of the
         // upgraded protocol.
         if !request.body().is_end_stream() {
-            return Err("the request has a body");
+            return Err(NodeError::Upgrade { why: "the request has a body" });
         }
+
         let requested: Vec<&str> = header_tokens(headers, &UPGRADE).collect();
         match requested.as_slice() {
             [protocol] if protocol.eq_ignore_ascii_case(SPDY) => Ok(Some(Self::Passthrough(SPDY))),
             [protocol] if protocol.eq_ignore_ascii_case(WEBSOCKET) => {
-                let is_supported = headers.get(SEC_WEBSOCKET_VERSION).is_some_and(|version| version == "13");
-                let key = headers.get(SEC_WEBSOCKET_KEY).filter(|_| is_supported);
-                let key = key.ok_or("expected a WebSocket of version 13")?;
-                let is_tunnel =
-                    request.method() == Method::GET && tunneled_protocols(headers).next().is_some();
-                Ok(Some(match is_tunnel {
-                    true => Self::Tunnel(derive_accept_key(key.as_bytes())),
-                    false => Self::Passthrough(WEBSOCKET),
-                }))
+                Self::from_websocket_handshake(request.method(), headers).map(Some)
             }
-            _ => Err("expected websocket or SPDY/3.1"),
+            _ => Err(NodeError::Upgrade { why: "expected websocket or SPDY/3.1" }),
+        }
+    }
+
+    fn from_websocket_handshake(method: &Method, headers: &HeaderMap) -> Result<Self, NodeError> {
+        let key = match (headers.get(SEC_WEBSOCKET_VERSION), headers.get(SEC_WEBSOCKET_KEY)) {
+            (Some(version), Some(key)) if version == "13" => key,
+            _ => return Err(NodeError::Upgrade { why: "expected a WebSocket of version 13" }),
+        };
+
+        if *method == Method::GET && tunneled_protocols(headers).next().is_some() {
+            Ok(Self::Tunnel(derive_accept_key(key.as_bytes())))
+        } else {
+            Ok(Self::Passthrough(WEBSOCKET))
         }
     }
 
@@ -140,9 +147,11 @@ impl ProtocolUpgrade {
             Self::Passthrough(protocol) => protocol,
             Self::Tunnel(_) => SPDY,
         };
-        header_tokens(backend_headers, &UPGRADE)
-            .next()
-            .filter(|protocol| protocol.eq_ignore_ascii_case(expected))?;
+        let switched_to = header_tokens(backend_headers, &UPGRADE).next()?;
+        if !switched_to.eq_ignore_ascii_case(expected) {
+            return None;
+        }
+
         let mut response = Response::new(());
         *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
         let headers = response.headers_mut();
@@ -153,14 +162,16 @@ impl ProtocolUpgrade {
                 let chosen =
                     [SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_EXTENSIONS, STREAM_PROTOCOL];
                 for name in chosen {
-                    backend_headers.get(&name).map(|value| headers.insert(name, value.clone()));
+                    if let Some(value) = backend_headers.get(&name) {
+                        headers.insert(name, value.clone());
+                    }
                 }
             }
             Self::Tunnel(accept) => {
                 headers.insert(UPGRADE, HeaderValue::from_static(WEBSOCKET));
                 headers.insert(SEC_WEBSOCKET_ACCEPT, HeaderValue::from_str(accept).ok()?);
-                let protocol =
-                    format!("{}{}", TUNNEL_AFFIXES.0, backend_headers.get(STREAM_PROTOCOL)?.to_str().ok()?);
+                let chosen = backend_headers.get(STREAM_PROTOCOL)?.to_str().ok()?;
+                let protocol = format!("{TUNNEL_PREFIX}{chosen}");
                 headers.insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_str(&protocol).ok()?);
             }
         }
@@ -171,8 +182,8 @@ impl ProtocolUpgrade {
 /// Returns the SPDY stream protocols that a client offers as WebSocket subprotocols.
 fn tunneled_protocols(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     header_tokens(headers, &SEC_WEBSOCKET_PROTOCOL)
-        .filter(|token| token.ends_with(TUNNEL_AFFIXES.1))
-        .filter_map(|token| token.strip_prefix(TUNNEL_AFFIXES.0))
+        .filter(|token| token.ends_with(TUNNEL_SUFFIX))
+        .filter_map(|token| token.strip_prefix(TUNNEL_PREFIX))
 }
 
 #[cfg(test)]
@@ -192,10 +203,16 @@ mod tests {
     const WEBSOCKET_HEADERS: [(&str, &str); 2] =
         [("sec-websocket-version", "13"), ("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ==")];
 
+    fn rejection_reason(error: NodeError) -> &'static str {
+        let NodeError::Upgrade { why } = error else { panic!("unexpected error: {error}") };
+        why
+    }
+
     #[test]
     fn security_upgrade_allows_only_websocket_and_spdy() {
         let check = |headers: &[(&str, &str)], expected| {
-            assert_eq!(ProtocolUpgrade::from_request(&request(headers)), expected, "{headers:?}")
+            let upgrade = ProtocolUpgrade::from_request(&request(headers)).map_err(rejection_reason);
+            assert_eq!(upgrade, expected, "{headers:?}")
         };
         let unknown = || Err("expected websocket or SPDY/3.1");
         check(&[("connection", "keep-alive")], Ok(None));
@@ -218,7 +235,8 @@ mod tests {
         check(&[CONNECTION_UPGRADE], unknown());
         let with_body =
             request(&[CONNECTION_UPGRADE, ("upgrade", "SPDY/3.1")]).map(|_| Full::<Bytes>::from("GET /"));
-        assert_eq!(ProtocolUpgrade::from_request(&with_body), Err("the request has a body"));
+        let upgrade = ProtocolUpgrade::from_request(&with_body).map_err(rejection_reason);
+        assert_eq!(upgrade, Err("the request has a body"));
     }
 
     #[test]

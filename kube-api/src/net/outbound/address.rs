@@ -10,9 +10,7 @@ pub(crate) fn blocked_address_reason(address: IpAddr, is_admin_configured: bool)
     let link_local = match address {
         IpAddr::V4(address) => address.is_link_local(),
         // `fd00:ec2::/32` contains the IPv6 address of the EC2 metadata service.
-        IpAddr::V6(address) => {
-            address.segments()[0] & 0xffc0 == 0xfe80 || address.segments()[..2] == [0xfd00, 0x0ec2]
-        }
+        IpAddr::V6(address) => address.is_unicast_link_local() || address.segments()[..2] == [0xfd00, 0x0ec2],
     };
     if link_local {
         Some("link-local addresses are not allowed")

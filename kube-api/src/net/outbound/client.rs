@@ -118,7 +118,7 @@ impl OutboundClient {
         let result = tokio::time::timeout(timeout, call).await;
         let result = result.unwrap_or_else(|_| Err("context deadline exceeded".to_owned()));
         let status_and_size = result.as_ref().ok().map(|reply| (reply.status, reply.body.len()));
-        metrics::record_request((method, &self.target.authority()), size, started.elapsed(), status_and_size);
+        metrics::record_request(method, &self.target.authority(), size, started.elapsed(), status_and_size);
         result
     }
 

@@ -22,5 +22,9 @@ pub(crate) static PROXY: OnceLock<EgressProxyDialer> = OnceLock::new();
 /// the proxy, so that the direct path can reject it.
 pub(crate) fn tunnel(host: &str, port: u16) -> Option<EgressTunnelFuture> {
     let is_blocked = host.parse().is_ok_and(|address| blocked_address_reason(address, false).is_some());
-    PROXY.get().filter(|_| !is_blocked)?(host, port)
+    if is_blocked {
+        return None;
+    }
+    let dial = PROXY.get()?;
+    dial(host, port)
 }

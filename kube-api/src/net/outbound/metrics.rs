@@ -82,12 +82,13 @@ static METRICS: LazyLock<ClientMetrics> = LazyLock::new(|| {
 /// a response arrived.
 #[expect(clippy::cast_precision_loss, reason = "sizes are sorted into classes")]
 pub(super) fn record_request(
-    (method, host): (&str, &str),
+    method: &str,
+    host: &str,
     sent: usize,
     elapsed: Duration,
     response: Option<(StatusCode, usize)>,
 ) {
-    record_client_request((method, host), elapsed, response.map(|(status, _)| status));
+    record_client_request(method, host, elapsed, response.map(|(status, _)| status));
     METRICS.request_sizes.with_label_values([method, host]).observe(sent as f64);
     if let Some((_, size)) = response {
         METRICS.response_sizes.with_label_values([method, host]).observe(size as f64);
@@ -95,7 +96,7 @@ pub(super) fn record_request(
 }
 
 /// Records the outcome and latency of a request. `status` is `None` if no response arrived.
-fn record_client_request((method, host): (&str, &str), elapsed: Duration, status: Option<StatusCode>) {
+fn record_client_request(method: &str, host: &str, elapsed: Duration, status: Option<StatusCode>) {
     let code = status.as_ref().map_or("<error>", StatusCode::as_str);
     METRICS.requests.with_label_values([code, method, host]).inc();
     METRICS.durations.with_label_values([method, host]).observe(elapsed.as_secs_f64());
@@ -127,7 +128,7 @@ impl ClientRequestRecorder {
         let row = CACHED_METHODS.iter().position(|cached| *cached == method);
         let column = status.and_then(|status| CACHED_CODES.iter().position(|code| status == *code));
         let (Some(row), Some(column), Some(status)) = (row, column, status) else {
-            return record_client_request((method, host), elapsed, status);
+            return record_client_request(method, host, elapsed, status);
         };
         let MethodSeries { duration, requests } = &self.methods[row];
         requests[column]
@@ -147,14 +148,18 @@ pub(super) fn record_tls_error(error: &io::Error) {
         CertificateError::NotValidForNameContext { presented, .. } if presented.is_empty() => {
             METRICS.missing_san.inc();
         }
-        CertificateError::UnsupportedSignatureAlgorithmContext { signature_algorithm_id, .. } => {
-            let has_oid = |oid: &&[u8]| signature_algorithm_id.windows(oid.len()).any(|part| part == *oid);
-            if SHA1_SIGNATURE_OIDS.iter().any(has_oid) {
-                METRICS.insecure_sha1.inc();
-            }
+        CertificateError::UnsupportedSignatureAlgorithmContext { signature_algorithm_id, .. }
+            if is_sha1(signature_algorithm_id) =>
+        {
+            METRICS.insecure_sha1.inc();
         }
         _ => {}
     }
+}
+
+/// Whether a DER `AlgorithmIdentifier` contains the OID of a SHA-1 signature.
+fn is_sha1(algorithm_id: &[u8]) -> bool {
+    SHA1_SIGNATURE_OIDS.iter().any(|oid| algorithm_id.windows(oid.len()).any(|part| part == *oid))
 }
 
 /// The Prometheus collector for the `rest_client_*` metrics.
@@ -178,22 +183,21 @@ pub(crate) struct WebhookCertificateCollector;
 
 impl Collector for WebhookCertificateCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
-        let metrics = &*METRICS;
-        for (name, help, counter) in [
-            (
-                "apiserver_webhooks_x509_missing_san",
-                "Connections to webhooks that failed since their certificate has no SAN extension",
-                &metrics.missing_san,
-            ),
-            (
-                "apiserver_webhooks_x509_insecure_sha1",
-                "Connections to webhooks that failed since their certificate has a SHA-1 signature",
-                &metrics.insecure_sha1,
-            ),
-        ] {
-            counter.encode(encoder.encode_descriptor(name, help, None, MetricType::Counter)?)?;
-        }
-        Ok(())
+        let missing_san = encoder.encode_descriptor(
+            "apiserver_webhooks_x509_missing_san",
+            "Connections to webhooks that failed since their certificate has no SAN extension",
+            None,
+            MetricType::Counter,
+        )?;
+        METRICS.missing_san.encode(missing_san)?;
+
+        let insecure_sha1 = encoder.encode_descriptor(
+            "apiserver_webhooks_x509_insecure_sha1",
+            "Connections to webhooks that failed since their certificate has a SHA-1 signature",
+            None,
+            MetricType::Counter,
+        )?;
+        METRICS.insecure_sha1.encode(insecure_sha1)
     }
 }
 

@@ -15,9 +15,17 @@ const MAX_TOTAL_IDLE: usize = 256;
 /// Idle HTTP/1 connections for request bodies of type `B`. A connection is reused only for its destination `K`.
 #[derive(Debug)]
 pub(crate) struct ConnectionPool<B, K = ()> {
-    idle: Mutex<Vec<(Instant, K, SendRequest<B>)>>,
+    /// The idle connections, most recently used last.
+    idle: Mutex<Vec<IdleConnection<B, K>>>,
     /// The maximum number of idle connections to one destination.
     max_idle: usize,
+}
+
+#[derive(Debug)]
+struct IdleConnection<B, K> {
+    since: Instant,
+    destination: K,
+    connection: SendRequest<B>,
 }
 
 impl<B: Body + 'static, K: PartialEq> ConnectionPool<B, K> {
@@ -52,17 +60,18 @@ impl<B: Body + 'static, K: PartialEq> ConnectionPool<B, K> {
     /// Keeps a connection for reuse, unless the pool is full.
     pub(crate) fn release(&self, destination: K, connection: SendRequest<B>) {
         let mut idle = self.idle.lock();
-        let existing = idle.iter().filter(|(_, other, _)| *other == destination).count();
+        let existing = idle.iter().filter(|entry| entry.destination == destination).count();
         if existing < self.max_idle && idle.len() < MAX_TOTAL_IDLE {
-            idle.push((Instant::now(), destination, connection));
+            idle.push(IdleConnection { since: Instant::now(), destination, connection });
         }
     }
 
+    /// Takes the most recently used connection to `destination`, and drops all that have expired or closed.
     fn take(&self, destination: &K) -> Option<SendRequest<B>> {
         let mut idle = self.idle.lock();
-        idle.retain(|(since, _, connection)| since.elapsed() < IDLE_TIMEOUT && connection.is_ready());
-        let at = idle.iter().rposition(|(_, other, _)| other == destination)?;
-        Some(idle.remove(at).2)
+        idle.retain(|entry| entry.since.elapsed() < IDLE_TIMEOUT && entry.connection.is_ready());
+        let index = idle.iter().rposition(|entry| entry.destination == *destination)?;
+        Some(idle.remove(index).connection)
     }
 }
 

@@ -28,18 +28,30 @@ tokio::task_local! {
 #[derive(Debug, Clone)]
 pub(crate) struct RejectedCertificate(pub(crate) Error);
 
-/// A completed TLS handshake, with the verification error if the client certificate was rejected.
-pub(super) type AcceptedTls = (TlsStream<ReadAhead<TcpStream>>, Option<RejectedCertificate>);
+/// A completed TLS handshake.
+pub(super) struct AcceptedTls {
+    pub(super) stream: TlsStream<ReadAhead<TcpStream>>,
+    /// The verification error, if the client certificate was rejected. The stream's peer certificates must then not
+    /// be trusted.
+    pub(super) rejected: Option<RejectedCertificate>,
+}
 
+/// Performs the server's side of a TLS handshake, which may succeed although the client certificate is rejected.
 pub(super) async fn accept(config: Arc<ServerConfig>, stream: TcpStream) -> std::io::Result<AcceptedTls> {
     // If session resumption is enabled, a rejected client certificate must abort the handshake, because a
     // resumed session would restore it without verifying it again.
     let allows_resumption = config.ticketer.enabled() || config.session_storage.can_cache();
     let handshake = accept_tls(config, ReadAhead::new(stream));
     if allows_resumption {
-        return Ok((handshake.await?, None));
+        return Ok(AcceptedTls { stream: handshake.await?, rejected: None });
     }
-    REJECTED.scope(Cell::new(None), async { Ok((handshake.await?, REJECTED.with(Cell::take))) }).await
+
+    REJECTED
+        .scope(Cell::new(None), async {
+            let stream = handshake.await?;
+            Ok(AcceptedTls { stream, rejected: REJECTED.with(Cell::take) })
+        })
+        .await
 }
 
 /// A verifier that requests a client certificate but does not require one.
@@ -62,9 +74,11 @@ impl ClientCertVerifier for OptionalClientVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         if let Err(error) = self.0.verify_client(leaf, intermediates, now) {
-            REJECTED
-                .try_with(|verdict| verdict.set(Some(RejectedCertificate(error.clone()))))
-                .map_err(|_| error)?;
+            // Outside of `accept`, nobody would learn of the rejection, so the handshake must fail.
+            let recorded = REJECTED.try_with(|verdict| verdict.set(Some(RejectedCertificate(error.clone()))));
+            if recorded.is_err() {
+                return Err(error);
+            }
         }
         Ok(ClientCertVerified::assertion())
     }

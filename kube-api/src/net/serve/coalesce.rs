@@ -67,7 +67,10 @@ fn concat_chunks(first: Bytes, more: &[Bytes], length: usize) -> Bytes {
         return first;
     }
     let mut all = Vec::with_capacity(length);
-    std::iter::once(&first).chain(more).for_each(|chunk| all.extend_from_slice(chunk));
+    all.extend_from_slice(&first);
+    for chunk in more {
+        all.extend_from_slice(chunk);
+    }
     all.into()
 }
 

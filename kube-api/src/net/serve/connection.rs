@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, RETRY_AFTER, UPGRADE};
-use http::{Method, Request, Response, StatusCode, Version};
+use http::{Extensions, Method, Request, Response, StatusCode, Version};
 use http_body::Body;
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::Incoming;
@@ -19,10 +19,10 @@ use tokio_util::sync::CancellationToken;
 use tower::Service;
 use tower::util::BoxCloneSyncService;
 
-use super::client_auth::{self, AcceptedTls};
+use super::client_auth::{self, AcceptedTls, RejectedCertificate};
 use super::header_memory::{HeaderMemory, HeaderReservation};
 use super::header_meter::HeaderMeter;
-use super::in_flight::InFlightRequest;
+use super::in_flight::{ActivityTrackingBody, InFlightRequest};
 use super::limiter::{ConnectionPermit, ConnectionState};
 use super::long_url::UriTooLongResponder;
 use super::pacing::ResponsePacer;
@@ -57,7 +57,8 @@ pub(super) struct ConnectionServer {
 pub(super) fn http(config: &ServeConfig) -> auto::Builder<Http2StreamExecutor> {
     /// The HTTP/2 receive windows per stream and per connection. The stream window matches upstream's, and
     /// the connection window is smaller.
-    const RECEIVE_WINDOWS: (u32, u32) = (256 * 1024, 1024 * 1024);
+    const STREAM_WINDOW: u32 = 256 * 1024;
+    const CONNECTION_WINDOW: u32 = 1024 * 1024;
     /// The maximum bytes buffered per stream for a client that is not reading.
     const MAX_SEND_BUFFER: usize = 64 * 1024;
     /// The maximum number of HTTP/1.1 headers. hyper's default of 100 is too low, since an impersonating proxy
@@ -74,8 +75,8 @@ pub(super) fn http(config: &ServeConfig) -> auto::Builder<Http2StreamExecutor> {
         .timer(TokioTimer::new())
         .max_concurrent_streams(config.max_concurrent_streams)
         .max_header_list_size(max_header_bytes)
-        .initial_stream_window_size(RECEIVE_WINDOWS.0)
-        .initial_connection_window_size(RECEIVE_WINDOWS.1)
+        .initial_stream_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW)
         .max_send_buf_size(MAX_SEND_BUFFER)
         .keep_alive_interval(config.ping_interval)
         .keep_alive_timeout(config.ping_timeout);
@@ -102,7 +103,9 @@ impl ConnectionServer {
 
     async fn handshake(&self, stream: TcpStream, peer: SocketAddr) -> Option<AcceptedTls> {
         // Disable Nagle's algorithm, so that small responses do not wait for the previous ACK.
-        let _ = stream.set_nodelay(true);
+        if let Err(error) = stream.set_nodelay(true) {
+            tracing::debug!(%peer, %error, "failed to disable Nagle's algorithm");
+        }
         let interval = self.config.tcp_keepalive;
         let keepalive = TcpKeepalive::new().with_time(interval).with_interval(interval);
         if let Err(error) = SockRef::from(&stream).set_tcp_keepalive(&keepalive) {
@@ -123,58 +126,68 @@ impl ConnectionServer {
         None
     }
 
-    async fn http(&self, (stream, rejected): AcceptedTls, peer: SocketAddr, state: &Arc<ConnectionState>) {
-        let chain = stream.get_ref().1.peer_certificates().filter(|_| rejected.is_none()).unwrap_or_default();
-        let certificate = chain.first().and_then(|der| ClientCertificate::parse(der));
-        let credential = chain.first().and_then(|der| CertificateInfo::from_der(der));
-        let is_proxy =
-            self.config.front_proxies.as_ref().is_some_and(|proxies| proxies.is_front_proxy(chain));
+    async fn http(&self, accepted: AcceptedTls, peer: SocketAddr, state: &Arc<ConnectionState>) {
+        let credentials = TlsCredentials::new(&accepted, &self.config);
         let service = hyper::service::service_fn(|mut request: Request<Incoming>| {
             request.extensions_mut().insert(peer);
-            credential.clone().map(|credential| request.extensions_mut().insert(credential));
-            rejected.clone().map(|rejected| request.extensions_mut().insert(rejected));
-            match certificate.clone() {
-                Some(proxy) if is_proxy => _ = request.extensions_mut().insert(FrontProxyCertificate(proxy)),
-                Some(client) => _ = request.extensions_mut().insert(client),
-                None => {}
-            }
-            if request.headers().contains_key(UPGRADE) {
-                request.extensions_mut().insert(ListenerShutdown(self.shutdown.clone()));
-            }
-            // A refused request is dropped here, since its future may not run before many more have been decoded.
-            let admitted = self.admit_headers(&request, peer).map(|reservation| (request, reservation));
-            let mut service = self.service.clone();
-            let in_flight = InFlightRequest::begin(state);
-            let pacer = ResponsePacer::new(Arc::clone(&self.large_responses));
-            async move {
-                std::future::poll_fn(|cx| service.poll_ready(cx)).await?;
-                let (request, _reservation) = match admitted {
-                    Ok(admitted) => admitted,
-                    Err(status) => return Ok(refusal(status).map(|body| in_flight.track_body(body, pacer))),
-                };
-                let is_head = request.method() == Method::HEAD;
-                let mut response = service.call(request).await?;
-                if is_head {
-                    drop_body(&mut response);
-                }
-                Ok::<_, Infallible>(response.map(|body| in_flight.track_body(body, pacer)))
-            }
+            credentials.add_to(request.extensions_mut());
+            self.handle_request(request, peer, state)
         });
-        let protocol = stream.get_ref().1.alpn_protocol().map(<[u8]>::to_vec);
-        let stream = UriTooLongResponder::new(stream, protocol.as_deref());
+
+        let (_, session) = accepted.stream.get_ref();
+        let protocol = session.alpn_protocol().map(<[u8]>::to_vec);
+        let stream = UriTooLongResponder::new(accepted.stream, protocol.as_deref());
         let buffer = self.header_memory.empty_reservation(peer.ip());
         let stream = HeaderMeter::new(stream, buffer, Arc::downgrade(state));
+
         let mut connection = pin!(self.http.serve_connection_with_upgrades(TokioIo::new(stream), service));
         let config = &self.config;
         tokio::select! {
             biased;
             result = connection.as_mut() => return log_connection_error(peer, result),
-            () = state.idle_timeout(config.header_timeout, config.idle_timeout) => tracing::debug!(%peer, "closing idle connection"),
+            () = state.idle_timeout(config.header_timeout, config.idle_timeout) => {
+                tracing::debug!(%peer, "closing idle connection");
+            }
             () = self.shutdown.cancelled() => {}
         }
+
+        // A watch never finishes by itself, so the wait for open requests is bounded.
         connection.as_mut().graceful_shutdown();
         if let Ok(result) = tokio::time::timeout(config.drain, connection).await {
             log_connection_error(peer, result);
+        }
+    }
+
+    /// Admits a request at once, and returns the future of its response.
+    fn handle_request(
+        &self,
+        mut request: Request<Incoming>,
+        peer: SocketAddr,
+        state: &Arc<ConnectionState>,
+    ) -> impl Future<Output = Result<Response<ActivityTrackingBody>, Infallible>> + Send + use<> {
+        if request.headers().contains_key(UPGRADE) {
+            request.extensions_mut().insert(ListenerShutdown(self.shutdown.clone()));
+        }
+
+        // A refused request is dropped here, since its future may not run before many more have been decoded.
+        let admitted = self.admit_headers(&request, peer).map(|reservation| (request, reservation));
+        let mut service = self.service.clone();
+        let in_flight = InFlightRequest::begin(state);
+        let pacer = ResponsePacer::new(Arc::clone(&self.large_responses));
+
+        async move {
+            std::future::poll_fn(|cx| service.poll_ready(cx)).await?;
+            let (request, _reservation) = match admitted {
+                Ok(admitted) => admitted,
+                Err(status) => return Ok(refusal(status).map(|body| in_flight.track_body(body, pacer))),
+            };
+
+            let is_head = request.method() == Method::HEAD;
+            let mut response = service.call(request).await?;
+            if is_head {
+                drop_body(&mut response);
+            }
+            Ok::<_, Infallible>(response.map(|body| in_flight.track_body(body, pacer)))
         }
     }
 
@@ -191,6 +204,57 @@ impl ConnectionServer {
             tracing::debug!(%peer, %error, "refusing a request");
             StatusCode::TOO_MANY_REQUESTS
         })
+    }
+}
+
+/// The outcome of client authentication in a TLS handshake. It is parsed once, and copied into every request.
+struct TlsCredentials {
+    subject: Option<ClientCertificate>,
+    info: Option<CertificateInfo>,
+    rejected: Option<RejectedCertificate>,
+    is_front_proxy: bool,
+}
+
+impl TlsCredentials {
+    fn new(accepted: &AcceptedTls, config: &ServeConfig) -> Self {
+        // rustls also reports a certificate that was rejected, which must authenticate nobody.
+        if let Some(rejected) = &accepted.rejected {
+            return Self {
+                subject: None,
+                info: None,
+                rejected: Some(rejected.clone()),
+                is_front_proxy: false,
+            };
+        }
+
+        let (_, session) = accepted.stream.get_ref();
+        let chain = session.peer_certificates().unwrap_or_default();
+        Self {
+            subject: chain.first().and_then(|der| ClientCertificate::parse(der)),
+            info: chain.first().and_then(|der| CertificateInfo::from_der(der)),
+            rejected: None,
+            is_front_proxy: config
+                .front_proxies
+                .as_ref()
+                .is_some_and(|proxies| proxies.is_front_proxy(chain)),
+        }
+    }
+
+    fn add_to(&self, extensions: &mut Extensions) {
+        if let Some(info) = &self.info {
+            extensions.insert(info.clone());
+        }
+        if let Some(rejected) = &self.rejected {
+            extensions.insert(rejected.clone());
+        }
+
+        // A front proxy's certificate gets a type of its own, so that it never authenticates as a user.
+        let Some(subject) = self.subject.clone() else { return };
+        if self.is_front_proxy {
+            extensions.insert(FrontProxyCertificate(subject));
+        } else {
+            extensions.insert(subject);
+        }
     }
 }
 

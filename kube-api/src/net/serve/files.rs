@@ -8,7 +8,7 @@ use kube_api_storage::reload::POLL_INTERVAL;
 use kube_shared_base::next_poll;
 use tokio::sync::watch;
 
-use super::{FrontProxies, ServeConfig, TlsError, TlsLimits};
+use super::{BoxError, FrontProxies, ServeConfig, TlsError, TlsLimits};
 
 /// The paths of the serving certificate, its key and the client CAs, all in PEM. New connections pick up
 /// changed files within a few seconds. If the files are inconsistent, the previous configuration stays in
@@ -28,21 +28,44 @@ pub struct TlsFiles {
     pub limits: TlsLimits,
 }
 
-/// The contents or read errors of the certificate, key, client CA and front proxy CA files.
-type TlsFileContents = [Result<String, String>; 4];
-
-/// The channels that publish the reloaded TLS configuration and client CA.
-type TlsReloadSenders = (watch::Sender<Arc<rustls::ServerConfig>>, watch::Sender<Arc<str>>);
-
-/// The TLS configuration and the front proxies built from the files.
-type LoadedTls = (Arc<rustls::ServerConfig>, Option<FrontProxies>);
-
-pub(super) fn read(path: &Path) -> Result<String, String> {
-    kube_shared_base::text::read(path).map_err(|error| format!("{}: {error}", path.display()))
+/// The PEM text of the files at one time.
+#[derive(PartialEq)]
+struct TlsFileContents {
+    certificate: String,
+    key: String,
+    client_ca: String,
+    proxies_ca: Option<String>,
 }
 
-fn client_ca_pem([_, _, client_ca, _]: &TlsFileContents) -> Arc<str> {
-    client_ca.as_deref().unwrap_or_default().into()
+/// The TLS configuration and the front proxies built from the files.
+struct LoadedTls {
+    config: Arc<rustls::ServerConfig>,
+    proxies: Option<FrontProxies>,
+}
+
+/// The handles through which a running server receives reloaded files.
+struct TlsPublisher {
+    config: watch::Sender<Arc<rustls::ServerConfig>>,
+    client_ca: watch::Sender<Arc<str>>,
+    proxies: Option<FrontProxies>,
+}
+
+/// A file that is unreadable or has invalid contents.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {cause}", path.display())]
+pub(super) struct FileError {
+    path: PathBuf,
+    cause: BoxError,
+}
+
+impl FileError {
+    pub(super) fn new(path: &Path, cause: impl Into<BoxError>) -> Self {
+        Self { path: path.to_owned(), cause: cause.into() }
+    }
+}
+
+pub(super) fn read(path: &Path) -> Result<String, FileError> {
+    kube_shared_base::text::read(path).map_err(|error| FileError::new(path, error))
 }
 
 impl TlsFiles {
@@ -65,66 +88,86 @@ impl TlsFiles {
     /// # Errors
     /// Returns a human-readable message if the files are unreadable or invalid.
     pub fn follow(self, config: &mut ServeConfig) -> Result<Arc<rustls::ServerConfig>, String> {
-        let contents = self.read_files();
-        let (tls, proxies) = self.load(&contents)?;
-        let (sender, receiver) = watch::channel(Arc::clone(&tls));
-        let (ca_sender, ca_receiver) = watch::channel(client_ca_pem(&contents));
-        config.tls = Some(receiver);
-        config.client_ca = Some(ca_receiver);
-        config.front_proxies.clone_from(&proxies);
-        tokio::spawn(self.reload_loop(contents, (sender, ca_sender), proxies));
-        Ok(tls)
-    }
+        let contents = self.read_files().map_err(|error| error.to_string())?;
+        let loaded = self.load(&contents).map_err(|error| message_with_cause(&error))?;
 
-    fn read_files(&self) -> TlsFileContents {
-        let proxies = self.proxies_ca.as_deref().map_or_else(|| Ok(String::new()), read);
-        [read(&self.certificate), read(&self.key), read(&self.client_ca), proxies]
-    }
-
-    fn load(&self, contents: &TlsFileContents) -> Result<LoadedTls, String> {
-        let [cert_pem, key_pem, client_ca, proxies_ca] = contents.clone();
-        let identity = Identity { cert_pem: cert_pem?, key_pem: key_pem? };
-        let client_ca = client_ca?;
-        let proxies_ca = proxies_ca?;
-        let build = || -> Result<LoadedTls, TlsError> {
-            if self.proxies_ca.is_none() {
-                return Ok((self.limits.config(&identity, &client_ca)?, None));
-            }
-            let proxies = FrontProxies::new(&proxies_ca, &client_ca)?;
-            Ok((self.limits.config(&identity, &proxies.combined_ca_pem())?, Some(proxies)))
+        let publisher = TlsPublisher {
+            config: watch::Sender::new(Arc::clone(&loaded.config)),
+            client_ca: watch::Sender::new(contents.client_ca.as_str().into()),
+            proxies: loaded.proxies,
         };
-        build().map_err(|error| {
-            let cause = std::error::Error::source(&error).map(|cause| format!(": {cause}"));
-            format!("{error}{}", cause.unwrap_or_default())
+        config.tls = Some(publisher.config.subscribe());
+        config.client_ca = Some(publisher.client_ca.subscribe());
+        config.front_proxies.clone_from(&publisher.proxies);
+
+        tokio::spawn(self.reload_loop(contents, publisher));
+        Ok(loaded.config)
+    }
+
+    fn read_files(&self) -> Result<TlsFileContents, FileError> {
+        Ok(TlsFileContents {
+            certificate: read(&self.certificate)?,
+            key: read(&self.key)?,
+            client_ca: read(&self.client_ca)?,
+            proxies_ca: self.proxies_ca.as_deref().map(read).transpose()?,
         })
     }
 
+    fn load(&self, contents: &TlsFileContents) -> Result<LoadedTls, TlsError> {
+        let identity = Identity { cert_pem: contents.certificate.clone(), key_pem: contents.key.clone() };
+        let Some(proxies_ca) = &contents.proxies_ca else {
+            let config = self.limits.config(&identity, &contents.client_ca)?;
+            return Ok(LoadedTls { config, proxies: None });
+        };
+
+        // The handshake accepts both CAs. Which of them signed a certificate is checked afterwards.
+        let proxies = FrontProxies::new(proxies_ca, &contents.client_ca)?;
+        let config = self.limits.config(&identity, &proxies.combined_ca_pem())?;
+        Ok(LoadedTls { config, proxies: Some(proxies) })
+    }
+
     /// Polls the files and publishes changes, for as long as a server uses the configuration.
-    async fn reload_loop(
-        self,
-        mut previous: TlsFileContents,
-        (sender, ca_sender): TlsReloadSenders,
-        proxies: Option<FrontProxies>,
-    ) {
-        while !sender.is_closed() {
+    async fn reload_loop(self, initial: TlsFileContents, publisher: TlsPublisher) {
+        // A read error is compared by its message, so that it is logged once and not at every poll.
+        let mut previous = Ok(initial);
+        while !publisher.config.is_closed() {
             tokio::time::sleep_until(next_poll(POLL_INTERVAL)).await;
-            let contents = self.read_files();
-            if contents == previous {
+            let current = self.read_files().map_err(|error| error.to_string());
+            if current == previous {
                 continue;
             }
-            match self.load(&contents) {
-                Ok((tls, newer)) => {
-                    proxies.iter().zip(&newer).for_each(|(proxies, newer)| proxies.update_from(newer));
-                    sender.send_replace(tls);
-                    ca_sender.send_replace(client_ca_pem(&contents));
-                    tracing::info!(certificate = %self.certificate.display(), "reloaded serving certificate and client CAs");
-                }
-                Err(error) => {
-                    tracing::error!(%error, "certificate reload failed, keeping the previous certificates")
-                }
+
+            match &current {
+                Ok(contents) => self.reload(contents, &publisher),
+                Err(error) => log_reload_failure(error),
             }
-            previous = contents;
+            previous = current;
         }
+    }
+
+    fn reload(&self, contents: &TlsFileContents, publisher: &TlsPublisher) {
+        let loaded = match self.load(contents) {
+            Ok(loaded) => loaded,
+            Err(error) => return log_reload_failure(&message_with_cause(&error)),
+        };
+
+        if let (Some(proxies), Some(newer)) = (&publisher.proxies, &loaded.proxies) {
+            proxies.update_from(newer);
+        }
+        publisher.config.send_replace(loaded.config);
+        publisher.client_ca.send_replace(contents.client_ca.as_str().into());
+        tracing::info!(certificate = %self.certificate.display(), "reloaded serving certificate and client CAs");
+    }
+}
+
+fn log_reload_failure(error: &str) {
+    tracing::error!(%error, "certificate reload failed, keeping the previous certificates");
+}
+
+fn message_with_cause(error: &TlsError) -> String {
+    match std::error::Error::source(error) {
+        Some(cause) => format!("{error}: {cause}"),
+        None => error.to_string(),
     }
 }
 

@@ -34,10 +34,13 @@ impl Http2FrameCursor {
     pub(super) fn advance(&mut self, mut bytes: &[u8], mut on_frame: impl FnMut(FrameHeader)) {
         while !bytes.is_empty() {
             let (taken, rest) = bytes.split_at(self.remaining().min(bytes.len()));
-            match self.payload_left {
-                0 => self.header.extend(taken),
-                _ => self.payload_left -= taken.len(),
+            if self.payload_left == 0 {
+                self.header.extend(taken);
+            } else {
+                self.payload_left -= taken.len();
             }
+
+            // A header may arrive in pieces, so it is parsed only once all nine bytes are there.
             if let [high, middle, low, kind, flags, a, b, c, d] = self.header[..] {
                 self.payload_left = usize::from(high) << 16 | usize::from(middle) << 8 | usize::from(low);
                 self.header.clear();

@@ -103,6 +103,7 @@ impl HeaderReservation {
 
 impl Drop for HeaderReservation {
     fn drop(&mut self) {
+        // Shrinking never fails.
         let _ = self.resize(0);
     }
 }

@@ -12,16 +12,30 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, SignatureScheme};
 
+use super::files::{FileError, read};
 use super::tls::certificates;
-
-type FileModificationTimes = [Option<SystemTime>; 2];
 
 /// A reloadable PEM certificate and key, for a client or a server. Each handshake uses the current files.
 /// While the key does not match the certificate, the last valid pair is used.
 #[derive(Debug)]
 pub struct IdentityFiles {
-    files: [PathBuf; 2],
-    loaded: Mutex<(FileModificationTimes, Arc<CertifiedKey>)>,
+    certificate: PathBuf,
+    key: PathBuf,
+    loaded: Mutex<LoadedIdentity>,
+}
+
+#[derive(Debug)]
+struct LoadedIdentity {
+    /// The files' modification times at the last attempt to load them, even if that failed.
+    modified: ModificationTimes,
+    identity: Arc<CertifiedKey>,
+}
+
+/// The modification times of the two files. An inaccessible file has none.
+#[derive(Debug, PartialEq)]
+struct ModificationTimes {
+    certificate: Option<SystemTime>,
+    key: Option<SystemTime>,
 }
 
 impl IdentityFiles {
@@ -30,9 +44,14 @@ impl IdentityFiles {
     /// # Errors
     /// Returns a human-readable message if the files are unreadable or invalid.
     pub fn open(certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Result<Arc<Self>, String> {
-        let files = [certificate.into(), key.into()];
-        let loaded = Mutex::new((modified(&files), load(&files)?));
-        Ok(Arc::new(Self { files, loaded }))
+        let certificate: PathBuf = certificate.into();
+        let key: PathBuf = key.into();
+
+        // The times are read first, so that a change during the load causes another one.
+        let modified = ModificationTimes::read(&certificate, &key);
+        let identity = load(&certificate, &key).map_err(|error| error.to_string())?;
+        let loaded = Mutex::new(LoadedIdentity { modified, identity });
+        Ok(Arc::new(Self { certificate, key, loaded }))
     }
 
     /// Sets this client certificate on `config`. Disables session resumption, which would keep an old
@@ -44,17 +63,18 @@ impl IdentityFiles {
     }
 
     fn current(&self) -> Arc<CertifiedKey> {
-        let now = modified(&self.files);
+        let modified = ModificationTimes::read(&self.certificate, &self.key);
         let mut loaded = self.loaded.lock();
-        if std::mem::replace(&mut loaded.0, now) != now {
-            match load(&self.files) {
-                Ok(renewed) => loaded.1 = renewed,
+        if loaded.modified != modified {
+            loaded.modified = modified;
+            match load(&self.certificate, &self.key) {
+                Ok(renewed) => loaded.identity = renewed,
                 Err(error) => {
                     tracing::warn!(%error, "certificate reload failed, keeping the previous certificate")
                 }
             }
         }
-        Arc::clone(&loaded.1)
+        Arc::clone(&loaded.identity)
     }
 }
 
@@ -74,18 +94,24 @@ impl ResolvesClientCert for IdentityFiles {
     }
 }
 
-fn modified(files: &[PathBuf; 2]) -> FileModificationTimes {
-    files.each_ref().map(|file| file.metadata().and_then(|file| file.modified()).ok())
+impl ModificationTimes {
+    fn read(certificate: &Path, key: &Path) -> Self {
+        Self { certificate: modification_time(certificate), key: modification_time(key) }
+    }
 }
 
-fn load([certificate, key]: &[PathBuf; 2]) -> Result<Arc<CertifiedKey>, String> {
-    let failed = |file: &Path, error: &dyn std::fmt::Display| format!("{}: {error}", file.display());
-    let chain = certificates(&super::files::read(certificate)?, "the certificate");
-    let chain = chain.map_err(|error| failed(certificate, &error))?;
-    let private = PrivateKeyDer::from_pem_slice(super::files::read(key)?.as_bytes());
-    let private = private.map_err(|error| failed(key, &error))?;
-    let certified = CertifiedKey::from_der(chain, private, &kube_shared_transport::crypto_provider());
-    certified.map(Arc::new).map_err(|error| failed(certificate, &error))
+fn modification_time(path: &Path) -> Option<SystemTime> {
+    path.metadata().and_then(|metadata| metadata.modified()).ok()
+}
+
+fn load(certificate: &Path, key: &Path) -> Result<Arc<CertifiedKey>, FileError> {
+    let chain = certificates(&read(certificate)?, "the certificate")
+        .map_err(|error| FileError::new(certificate, error))?;
+    let private_key =
+        PrivateKeyDer::from_pem_slice(read(key)?.as_bytes()).map_err(|error| FileError::new(key, error))?;
+    let identity = CertifiedKey::from_der(chain, private_key, &kube_shared_transport::crypto_provider())
+        .map_err(|error| FileError::new(certificate, error))?;
+    Ok(Arc::new(identity))
 }
 
 #[cfg(test)]

@@ -37,7 +37,8 @@ impl InFlightRequest {
         self.has_response = true;
         self.connection.response_started();
         let is_finite = body.size_hint().upper().is_some();
-        let progress = ResponseReadProgress::current().filter(|_| is_finite);
+        let progress = if is_finite { ResponseReadProgress::current() } else { None };
+
         // The timer that detects a client that has stopped reading starts here, so that it also covers a
         // single-chunk response.
         if let Some(progress) = &progress {
@@ -54,10 +55,15 @@ impl InFlightRequest {
     }
 
     fn set_active(&mut self, is_active: bool) {
-        match (std::mem::replace(&mut self.is_active, is_active), is_active) {
-            (false, true) => self.connection.request_started(),
-            (true, false) => self.connection.request_finished(),
-            _ => {}
+        if self.is_active == is_active {
+            return;
+        }
+
+        self.is_active = is_active;
+        if is_active {
+            self.connection.request_started();
+        } else {
+            self.connection.request_finished();
         }
     }
 }

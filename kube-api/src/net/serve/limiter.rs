@@ -63,7 +63,8 @@ impl ConnectionLimiter {
                 ConnectionAcquireOutcome::PeerLimitReached => return None,
                 ConnectionAcquireOutcome::ServerFull => {}
             }
-            // `Notify` stores a permit, so a release just before this wait is not missed.
+            // `Notify` stores a permit, so a release just before this wait is not missed. A timeout is also
+            // a reason to try again, because an idle connection may have become evictable.
             let _ = tokio::time::timeout(EVICTION_GRACE, self.released.notified()).await;
         }
     }
@@ -93,17 +94,20 @@ impl ConnectionTable {
 
     /// Evicts the oldest connection that never sent a request, or else the oldest idle one.
     fn evict_one(&mut self, is_candidate: impl Fn(&ConnectionState) -> bool) -> bool {
-        let find = |fits: fn(&ConnectionState) -> bool| {
-            self.connections.iter().find(|(_, state)| fits(state) && is_candidate(state)).map(|(id, _)| *id)
-        };
-        let Some(id) = find(ConnectionState::is_unused).or_else(|| find(ConnectionState::is_evictable))
-        else {
-            return false;
-        };
+        let victim = self
+            .oldest(|state| state.is_unused() && is_candidate(state))
+            .or_else(|| self.oldest(|state| state.is_evictable() && is_candidate(state)));
+        let Some(id) = victim else { return false };
+
         if let Some(state) = self.remove(id) {
             state.evicted.cancel();
         }
         true
+    }
+
+    /// Returns the ID of the oldest connection that matches.
+    fn oldest(&self, matches: impl Fn(&ConnectionState) -> bool) -> Option<u64> {
+        self.connections.iter().find(|(_, state)| matches(state)).map(|(id, _)| *id)
     }
 
     fn remove(&mut self, id: u64) -> Option<Arc<ConnectionState>> {
@@ -195,15 +199,24 @@ impl ConnectionState {
 
     /// Returns a number that identifies the next request, or `None` while a request is in flight.
     pub(super) fn awaited_request(&self) -> Option<usize> {
-        let is_idle = self.requests.load(Ordering::Acquire) == 0;
-        is_idle.then(|| self.activations.load(Ordering::Relaxed))
+        if self.is_busy() {
+            return None;
+        }
+        Some(self.activations.load(Ordering::Relaxed))
     }
 
     /// Returns when the connection became idle, or `None` while a request is in flight.
     fn idle_since(&self) -> Option<Instant> {
-        let is_idle = self.requests.load(Ordering::Acquire) == 0;
-        is_idle
-            .then(|| self.opened_at + Duration::from_millis(self.idle_since_millis.load(Ordering::Relaxed)))
+        if self.is_busy() {
+            return None;
+        }
+        let millis = self.idle_since_millis.load(Ordering::Relaxed);
+        Some(self.opened_at + Duration::from_millis(millis))
+    }
+
+    fn is_busy(&self) -> bool {
+        // This pairs with the release in `request_finished`, so that an idle connection's timestamp is current.
+        self.requests.load(Ordering::Acquire) > 0
     }
 
     fn is_unused(&self) -> bool {

@@ -54,8 +54,11 @@ impl<S: AsyncWrite + Unpin> UriTooLongResponder<S> {
     /// Returns the stream ID if the next frame resets a tracked stream with `PROTOCOL_ERROR`.
     fn reset_stream_id(&self, next: &[u8]) -> Option<StreamId> {
         let (id, cause) = next.strip_prefix(&RST_STREAM_PREFIX)?.split_first_chunk()?;
-        let is_next = self.written.is_between_frames();
-        (is_next && cause.starts_with(&PROTOCOL_ERROR) && self.large.contains(id)).then_some(*id)
+        // Within a frame, these bytes are payload that only looks like a reset.
+        if !self.written.is_between_frames() {
+            return None;
+        }
+        if cause.starts_with(&PROTOCOL_ERROR) && self.large.contains(id) { Some(*id) } else { None }
     }
 
     fn record_written(&mut self, slices: &[IoSlice<'_>], mut length: usize) {
@@ -70,7 +73,13 @@ impl<S: AsyncWrite + Unpin> UriTooLongResponder<S> {
 /// Encodes a 414 response: a `HEADERS` frame that ends the stream, with a literal `:status` that leaves the
 /// HPACK table unchanged, then a `RST_STREAM` with `NO_ERROR`.
 fn uri_too_long_frames(id: StreamId) -> Vec<u8> {
-    [&[0, 0, 5, 1, 5][..], &id, b"\x08\x03414", &RST_STREAM_PREFIX, &id, &[0; 4]].concat()
+    /// The length (5), the type (`HEADERS`) and the flags (`END_STREAM` and `END_HEADERS`).
+    const HEADERS_PREFIX: [u8; 5] = [0, 0, 5, 1, 5];
+    /// Name 8 of HPACK's static table, and a value of three bytes.
+    const STATUS_414: &[u8] = b"\x08\x03414";
+    const NO_ERROR: [u8; 4] = [0; 4];
+
+    [&HEADERS_PREFIX[..], &id, STATUS_414, &RST_STREAM_PREFIX, &id, &NO_ERROR].concat()
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for UriTooLongResponder<S> {
@@ -104,15 +113,15 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for UriTooLongResponder<S> {
         ready!(this.poll_pending(cx))?;
         let next = slices.iter().find(|slice| !slice.is_empty()).map_or(&[][..], |slice| slice);
         let length = if let Some(id) = this.reset_stream_id(next) {
+            // The reset is reported as written, and the response goes out in its place.
             this.pending = uri_too_long_frames(id);
             FRAME_HEADER_LEN + PROTOCOL_ERROR.len()
         } else if this.large.is_empty() {
             ready!(Pin::new(&mut this.stream).poll_write_vectored(cx, slices))?
         } else {
             // Write one frame header or payload at a time, so that a reset always starts a write.
-            ready!(
-                Pin::new(&mut this.stream).poll_write(cx, &next[..this.written.remaining().min(next.len())])
-            )?
+            let piece = &next[..this.written.remaining().min(next.len())];
+            ready!(Pin::new(&mut this.stream).poll_write(cx, piece))?
         };
         if this.is_http2 {
             this.record_written(slices, length);

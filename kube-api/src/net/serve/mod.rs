@@ -129,9 +129,13 @@ async fn accept_loop(listener: TcpListener, server: Arc<ConnectionServer>) {
         }
     };
     server.shutdown.run_until_cancelled(accepting).await;
+
+    // The port is closed first, so that new clients are refused rather than left in the backlog.
     drop(listener);
     tasks.close();
-    let _ = tokio::time::timeout(config.drain, tasks.wait()).await;
+    if tokio::time::timeout(config.drain, tasks.wait()).await.is_err() {
+        tracing::debug!(connections = tasks.len(), "stopped waiting for open connections to finish");
+    }
 }
 
 async fn accept(listener: &TcpListener, limiter: &ConnectionLimiter) -> (TcpStream, SocketAddr) {

@@ -92,8 +92,12 @@ impl TlsLimits {
     }
 
     fn allows_suite(&self, suite: &SupportedCipherSuite) -> bool {
-        let is_named = |name: &String| *name == format!("{:?}", suite.suite());
-        self.cipher_suites.is_empty() || suite.tls13().is_some() || self.cipher_suites.iter().any(is_named)
+        // The list restricts only TLS 1.2.
+        if self.cipher_suites.is_empty() || suite.tls13().is_some() {
+            return true;
+        }
+        // rustls names these suites as IANA does.
+        self.cipher_suites.contains(&format!("{:?}", suite.suite()))
     }
 }
 
@@ -112,11 +116,13 @@ fn build_server_config(
     if provider.kx_groups.is_empty() {
         return Err(TlsError::NoCurve);
     }
-    let provider = Arc::new(provider);
-    let builder =
-        rustls::ServerConfig::builder_with_provider(provider).with_protocol_versions(limits.versions());
-    let builder = builder.map_err(mismatch)?.with_client_cert_verifier(verifier);
-    let mut config = builder.with_cert_resolver(certificates);
+
+    let mut config = rustls::ServerConfig::builder_with_provider(Arc::new(provider))
+        .with_protocol_versions(limits.versions())
+        .map_err(mismatch)?
+        .with_client_cert_verifier(verifier)
+        .with_cert_resolver(certificates);
+    // With session resumption, a rejected client certificate would abort the handshake. See `client_auth::accept`.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(Arc::new(config))

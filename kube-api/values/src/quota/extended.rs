@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::{DEVICE_CLASS_SUFFIX, usage};
+use crate::json::items;
 use crate::totals::{Amounts, add};
 
 /// The prefix of the quota resource name that every DeviceClass has implicitly.
@@ -21,10 +22,26 @@ pub fn may_be_extended_resource(name: &str) -> bool {
 /// Returns the owner reference to the pod for whose extended resources the scheduler has created this claim.
 pub fn pod_of_extended_claim(claim: &Value) -> Option<&Value> {
     let metadata = &claim["metadata"];
-    let is_extended = metadata["annotations"]["resource.kubernetes.io/extended-resource-claim"] == "true";
-    let controller =
-        metadata["ownerReferences"].as_array()?.iter().find(|owner| owner["controller"] == true)?;
-    (is_extended && controller["apiVersion"] == "v1" && controller["kind"] == "Pod").then_some(controller)
+    if metadata["annotations"]["resource.kubernetes.io/extended-resource-claim"] != "true" {
+        return None;
+    }
+
+    let controller = items(&metadata["ownerReferences"]).iter().find(|owner| owner["controller"] == true);
+    controller.filter(|owner| owner["apiVersion"] == "v1" && owner["kind"] == "Pod")
+}
+
+/// The pod for which the scheduler has created a claim.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct OwnerPod<'c> {
+    name: &'c str,
+    uid: &'c str,
+}
+
+impl<'c> OwnerPod<'c> {
+    fn of(claim: &'c Value) -> Option<Self> {
+        let reference = pod_of_extended_claim(claim)?;
+        Some(Self { name: reference["name"].as_str()?, uid: reference["uid"].as_str()? })
+    }
 }
 
 /// The DeviceClasses that provide an extended resource, each with its two quota resource names.
@@ -34,12 +51,14 @@ pub struct ExtendedResourceClasses(BTreeMap<String, [String; 2]>);
 impl ExtendedResourceClasses {
     /// Selects the classes that have an `extendedResourceName`.
     pub fn new<'c>(classes: impl IntoIterator<Item = &'c Value>) -> Self {
-        let names = |class: &Value| {
-            let name = class["metadata"]["name"].as_str()?;
-            let resource = class["spec"]["extendedResourceName"].as_str()?;
-            Some((name.to_owned(), [format!("requests.{resource}"), format!("{IMPLICIT_PREFIX}{name}")]))
-        };
-        Self(classes.into_iter().filter_map(names).collect())
+        let mut by_class = BTreeMap::new();
+        for class in classes {
+            let Some(name) = class["metadata"]["name"].as_str() else { continue };
+            let Some(resource) = class["spec"]["extendedResourceName"].as_str() else { continue };
+            let quota_names = [format!("requests.{resource}"), format!("{IMPLICIT_PREFIX}{name}")];
+            by_class.insert(name.to_owned(), quota_names);
+        }
+        Self(by_class)
     }
 
     /// Whether claims are charged to this quota resource name.
@@ -54,20 +73,19 @@ impl ExtendedResourceClasses {
         claims: impl IntoIterator<Item = &'c Value>,
         pod_named: impl Fn(&str) -> Option<Value>,
     ) -> Amounts {
-        let mut by_pod: BTreeMap<Option<(&str, &str)>, Amounts> = BTreeMap::new();
+        let mut by_pod: BTreeMap<Option<OwnerPod<'_>>, Amounts> = BTreeMap::new();
         for claim in claims {
-            let owner =
-                pod_of_extended_claim(claim).and_then(|pod| pod["name"].as_str().zip(pod["uid"].as_str()));
-            self.add_claim(claim, by_pod.entry(owner).or_default());
+            self.add_claim(claim, by_pod.entry(OwnerPod::of(claim)).or_default());
         }
+
         let mut total = Amounts::new();
         for (owner, mut amounts) in by_pod {
-            let pod =
-                owner.and_then(|(name, uid)| pod_named(name).filter(|pod| pod["metadata"]["uid"] == uid));
-            for (name, charged) in pod.map(|pod| usage("", "pods", &pod)).unwrap_or_default() {
-                if let Some(amount) = amounts.get_mut(&name) {
-                    *amount = amount.with_nanos(amount.nanos().saturating_sub(charged.nanos()).max(0));
-                }
+            // A later pod with the same name does not pay for the claims of an earlier one.
+            if let Some(owner) = owner
+                && let Some(pod) = pod_named(owner.name)
+                && pod["metadata"]["uid"] == owner.uid
+            {
+                deduct(&mut amounts, &usage("", "pods", &pod));
             }
             add(&mut total, &amounts);
         }
@@ -76,8 +94,19 @@ impl ExtendedResourceClasses {
 
     fn add_claim(&self, claim: &Value, total: &mut Amounts) {
         for (name, count) in usage("resource.k8s.io", "resourceclaims", claim) {
-            let names = name.strip_suffix(DEVICE_CLASS_SUFFIX).and_then(|class| self.0.get(class));
-            add(total, &names.into_iter().flatten().map(|name| (name.clone(), count)).collect());
+            let Some(class) = name.strip_suffix(DEVICE_CLASS_SUFFIX) else { continue };
+            let Some(quota_names) = self.0.get(class) else { continue };
+            let charges: Amounts = quota_names.iter().map(|name| (name.clone(), count)).collect();
+            add(total, &charges);
+        }
+    }
+}
+
+/// Subtracts each charged amount from the same resource, but not below zero.
+fn deduct(amounts: &mut Amounts, charged: &Amounts) {
+    for (name, charged) in charged {
+        if let Some(amount) = amounts.get_mut(name) {
+            *amount = amount.with_nanos(amount.nanos().saturating_sub(charged.nanos()).max(0));
         }
     }
 }

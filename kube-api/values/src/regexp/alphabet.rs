@@ -19,13 +19,21 @@ const MAX_REPRESENTATIVES: u32 = 50_000;
 /// A partition of the non-ASCII characters into intervals, each with a representative character.
 #[derive(Debug, Clone)]
 pub(super) struct ReducedAlphabet {
+    /// The first code point of each interval, in ascending order.
     starts: Vec<u32>,
     /// The representative character of each interval.
     representatives: Vec<char>,
 }
 
-/// A set of non-ASCII characters, as half-open ranges of code points.
-type CodePointSet = Vec<(u32, u32)>;
+/// A half-open range of code points. Unlike [`Range`], it can be part of a sorted map's key.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct CodePointRange {
+    start: u32,
+    end: u32,
+}
+
+/// A set of non-ASCII characters.
+type CodePointSet = Vec<CodePointRange>;
 /// The distinct sets of a regex, and how often each occurs.
 type SetCounts = BTreeMap<CodePointSet, usize>;
 
@@ -34,35 +42,43 @@ impl ReducedAlphabet {
     pub(super) fn from_hir(hir: &Hir) -> Option<Self> {
         let mut sets = SetCounts::new();
         collect_sets(hir, &mut sets);
-        let mut starts: Vec<u32> = sets.keys().flatten().flat_map(|range| [range.0, range.1]).collect();
+
+        // Cutting at every bound leaves intervals that are each wholly inside or outside of every set.
+        let mut starts: Vec<u32> = sets.keys().flatten().flat_map(|range| [range.start, range.end]).collect();
         starts.push(FIRST_NON_ASCII);
         starts.sort_unstable();
         starts.dedup();
+
         let mut alphabet = Self { starts, representatives: Vec::new() };
-        alphabet.representatives = assign_representatives(&alphabet.partition(&sets)?)?;
+        let classes = alphabet.partition(&sets)?;
+        alphabet.representatives = assign_representatives(&classes)?;
         Some(alphabet)
     }
 
     /// Assigns each interval an equivalence class. Intervals that belong to the same sets get the same class.
     fn partition(&self, sets: &SetCounts) -> Option<Vec<usize>> {
-        let mut parts = vec![0; self.starts.len()];
+        let mut classes = vec![0; self.starts.len()];
         let mut work = 0;
         for (set, count) in sets {
-            let mut split = HashMap::new();
+            // Each set splits the classes that it overlaps. `work` only grows, so it also numbers the new classes.
+            let mut new_classes = HashMap::new();
             for interval in set.iter().flat_map(|range| self.intervals(*range)) {
                 // `reduce` takes this step again for each occurrence.
                 work += count;
-                parts[interval] = *split.entry(parts[interval]).or_insert(work);
+                classes[interval] = *new_classes.entry(classes[interval]).or_insert(work);
             }
             if work > MAX_PARTITION_STEPS {
                 return None;
             }
         }
-        Some(parts)
+        Some(classes)
     }
 
-    fn intervals(&self, (start, end): (u32, u32)) -> Range<usize> {
-        self.starts.partition_point(|at| *at < start)..self.starts.partition_point(|at| *at < end)
+    /// Returns the indices of the intervals that make up a range.
+    fn intervals(&self, range: CodePointRange) -> Range<usize> {
+        let first = self.starts.partition_point(|start| *start < range.start);
+        let end = self.starts.partition_point(|start| *start < range.end);
+        first..end
     }
 
     fn representative(&self, char: char) -> char {
@@ -123,28 +139,47 @@ pub(super) fn offset_mapper(text: &str, translated: &str) -> impl Fn(usize) -> u
     move |offset| table.get(offset).copied().unwrap_or(offset)
 }
 
-fn assign_representatives(parts: &[usize]) -> Option<Vec<char>> {
-    let mut assigned = HashMap::new();
-    let letter = |part: &usize| {
-        let next = u32::try_from(assigned.len()).ok().filter(|count| *count < MAX_REPRESENTATIVES)?;
-        char::from_u32(FIRST_NON_ASCII + *assigned.entry(*part).or_insert(next))
-    };
-    parts.iter().map(letter).collect()
+/// Maps the equivalence classes to consecutive non-ASCII characters. Returns `None` if there are too many.
+fn assign_representatives(classes: &[usize]) -> Option<Vec<char>> {
+    let mut numbers = HashMap::new();
+    let mut representatives = Vec::with_capacity(classes.len());
+    for class in classes {
+        let next = u32::try_from(numbers.len()).ok()?;
+        if next >= MAX_REPRESENTATIVES {
+            return None;
+        }
+        let number = *numbers.entry(*class).or_insert(next);
+        representatives.push(char::from_u32(FIRST_NON_ASCII + number)?);
+    }
+    Some(representatives)
 }
 
 fn non_ascii_set(class: &ClassUnicode) -> CodePointSet {
-    let ranges = class.iter().filter(|range| !range.end().is_ascii());
-    ranges.map(|range| (u32::from(range.start()).max(FIRST_NON_ASCII), u32::from(range.end()) + 1)).collect()
+    class
+        .iter()
+        .filter(|range| !range.end().is_ascii())
+        .map(|range| CodePointRange {
+            start: u32::from(range.start()).max(FIRST_NON_ASCII),
+            end: u32::from(range.end()) + 1,
+        })
+        .collect()
 }
 
+/// Counts the sets of non-ASCII characters in a regex. Each character of a literal is a set of its own.
 fn collect_sets(hir: &Hir, sets: &mut SetCounts) {
     match hir.kind() {
         HirKind::Literal(literal) => {
             let text = String::from_utf8_lossy(&literal.0);
-            let non_ascii = text.chars().map(u32::from).filter(|char| *char >= FIRST_NON_ASCII);
-            non_ascii.for_each(|char| *sets.entry(vec![(char, char + 1)]).or_default() += 1);
+            for code in text.chars().filter(|char| !char.is_ascii()).map(u32::from) {
+                let set = vec![CodePointRange { start: code, end: code + 1 }];
+                *sets.entry(set).or_default() += 1;
+            }
         }
         HirKind::Class(Class::Unicode(class)) => *sets.entry(non_ascii_set(class)).or_default() += 1,
-        kind => kind.subs().iter().for_each(|sub| collect_sets(sub, sets)),
+        kind => {
+            for sub in kind.subs() {
+                collect_sets(sub, sets);
+            }
+        }
     }
 }

@@ -48,13 +48,8 @@ static CASED: LazyLock<ClassUnicode> = LazyLock::new(|| {
 });
 
 impl PatternCursor<'_> {
-    /// Applies case folding and then negation to a class, in that order, and counts the work.
-    fn finish_class(
-        &mut self,
-        case: CaseSensitivity,
-        mut class: ClassUnicode,
-        negated: bool,
-    ) -> ClassUnicode {
+    /// Applies case folding to a class, and counts the work. A negation must be applied after it.
+    fn finish_class(&mut self, case: CaseSensitivity, mut class: ClassUnicode) -> ClassUnicode {
         self.class_work += class.ranges().len();
         if case == CaseSensitivity::Insensitive {
             // Folding visits every code point, and a class may have a million.
@@ -66,9 +61,6 @@ impl PatternCursor<'_> {
             letters.case_fold_simple();
             class.union(&letters);
         }
-        if negated {
-            class.negate();
-        }
         class
     }
 
@@ -77,11 +69,10 @@ impl PatternCursor<'_> {
     pub(super) fn range(&mut self, case: CaseSensitivity, first: u32, last: u32) -> ClassUnicode {
         let first = char::from_u32(first).unwrap_or('\u{e000}');
         let last = char::from_u32(last).unwrap_or('\u{d7ff}');
-        self.finish_class(
-            case,
-            ClassUnicode::new((first <= last).then(|| ClassUnicodeRange::new(first, last))),
-            false,
-        )
+        if first > last {
+            return ClassUnicode::empty();
+        }
+        self.finish_class(case, ClassUnicode::new([ClassUnicodeRange::new(first, last)]))
     }
 
     /// Parses a bracketed class, starting at its `[`.
@@ -98,64 +89,95 @@ impl PatternCursor<'_> {
             if self.class_work > MAX_CLASS_WORK {
                 return Err(Error::new(TOO_LARGE, whole));
             }
+            // This comes after the first item, because a leading `]` is a literal.
             if self.eat("]") {
-                return Ok(self.finish_class(CaseSensitivity::Sensitive, ClassUnicode::new(ranges), negated));
+                break;
             }
         }
+
+        // The items are already case folded.
+        let mut class = self.finish_class(CaseSensitivity::Sensitive, ClassUnicode::new(ranges));
+        if negated {
+            class.negate();
+        }
+        Ok(class)
     }
 
+    /// Parses one item between brackets: a named class, a range or a character.
     fn parse_class_item(&mut self, case: CaseSensitivity) -> Result<ClassUnicode, Error> {
-        if let Some(class) = self.parse_posix_class(case).or_else(|| self.parse_escaped_class(case)) {
-            return class;
+        if let Some(class) = self.parse_posix_class(case)? {
+            return Ok(class);
         }
+        if let Some(class) = self.parse_escaped_class(case)? {
+            return Ok(class);
+        }
+
         let start = *self;
         let first = self.parse_literal()?;
+        // A dash at the end of the class or of the pattern is a literal.
         let is_range = self.rest.len() > 1 && !self.rest.starts_with("-]") && self.eat("-");
         let last = if is_range { self.parse_literal()? } else { first };
-        if last < first { Err(self.error(BAD_RANGE, start)) } else { Ok(self.range(case, first, last)) }
+        if last < first {
+            return Err(self.error(BAD_RANGE, start));
+        }
+        Ok(self.range(case, first, last))
     }
 
-    fn parse_posix_class(&mut self, case: CaseSensitivity) -> Option<Result<ClassUnicode, Error>> {
+    /// Parses a POSIX class such as `[:alpha:]` or `[:^alpha:]`, if one is next.
+    fn parse_posix_class(&mut self, case: CaseSensitivity) -> Result<Option<ClassUnicode>, Error> {
         let start = *self;
-        let inside = self.rest.strip_prefix("[:")?;
-        let (name, _) = inside[..inside.floor_char_boundary(MAX_POSIX_CLASS_BYTES)].split_once(":]")?;
+        let Some(inside) = self.rest.strip_prefix("[:") else { return Ok(None) };
+        let searched = &inside[..inside.floor_char_boundary(MAX_POSIX_CLASS_BYTES)];
+        let Some((name, _)) = searched.split_once(":]") else { return Ok(None) };
         self.rest = &inside[name.len() + ":]".len()..];
 
-        let (negated, name) = name.strip_prefix('^').map_or((false, name), |name| (true, name));
-        let class = POSIX_CLASSES
-            .iter()
-            .find(|(candidate, _)| *candidate == name)
-            .map(|(_, ranges)| ascii_class(ranges));
-        Some(
-            class
-                .map(|class| self.finish_class(case, class, negated))
-                .ok_or_else(|| self.error(BAD_RANGE, start)),
-        )
+        let negated = name.starts_with('^');
+        let name = name.trim_prefix('^');
+        let Some((_, ranges)) = POSIX_CLASSES.iter().find(|(candidate, _)| *candidate == name) else {
+            return Err(self.error(BAD_RANGE, start));
+        };
+
+        let mut class = self.finish_class(case, ascii_class(ranges));
+        if negated {
+            class.negate();
+        }
+        Ok(Some(class))
     }
 
     /// Parses a Perl or Unicode class such as `\d` or `\p{Greek}`, if one is next.
     pub(super) fn parse_escaped_class(
         &mut self,
         case: CaseSensitivity,
-    ) -> Option<Result<ClassUnicode, Error>> {
-        let start = *self;
+    ) -> Result<Option<ClassUnicode>, Error> {
         let mut ahead = *self;
-        let letter = ahead.eat("\\").then(|| ahead.next())??;
-        let negated = letter.is_ascii_uppercase();
+        if !ahead.eat("\\") {
+            return Ok(None);
+        }
+        let Some(letter) = ahead.next() else { return Ok(None) };
+        let mut negated = letter.is_ascii_uppercase();
         let letter = letter.to_ascii_lowercase();
-        let found = match letter {
-            'p' => ahead.parse_unicode_property().map(|(class, inverted)| (class, negated != inverted)),
-            _ => Some((
-                ascii_class(PERL_CLASSES.iter().find(|(candidate, _)| *candidate == letter)?.1),
-                negated,
-            )),
+
+        let class = if letter == 'p' {
+            let Some((class, has_caret)) = ahead.parse_unicode_property() else {
+                return Err(ahead.error(BAD_RANGE, *self));
+            };
+            // The two negations of `\P{^Greek}` cancel out.
+            if has_caret {
+                negated = !negated;
+            }
+            class
+        } else if let Some((_, ranges)) = PERL_CLASSES.iter().find(|(candidate, _)| *candidate == letter) {
+            ascii_class(ranges)
+        } else {
+            return Ok(None);
         };
         *self = ahead;
-        Some(
-            found
-                .map(|(class, negated)| self.finish_class(case, class, negated))
-                .ok_or_else(|| self.error(BAD_RANGE, start)),
-        )
+
+        let mut class = self.finish_class(case, class);
+        if negated {
+            class.negate();
+        }
+        Ok(Some(class))
     }
 
     /// Parses a Unicode category or script name. Returns its class and whether a `^` negates it.
@@ -174,12 +196,13 @@ impl PatternCursor<'_> {
 }
 
 fn ascii_class(pairs: &str) -> ClassUnicode {
-    let pairs = pairs.as_bytes().as_chunks().0.iter();
-    ClassUnicode::new(pairs.map(|[first, last]| ClassUnicodeRange::new((*first).into(), (*last).into())))
+    let (pairs, _) = pairs.as_bytes().as_chunks::<2>();
+    ClassUnicode::new(pairs.iter().map(|&[first, last]| ClassUnicodeRange::new(first.into(), last.into())))
 }
 
 /// Looks up a Unicode category or script. `regex_syntax` exposes its tables only through its parser.
 fn unicode_class(name: &str) -> Option<ClassUnicode> {
+    // `Cs` is the category of the surrogates, which no string contains.
     if name == "Cs" {
         return Some(ClassUnicode::empty());
     }
@@ -189,9 +212,11 @@ fn unicode_class(name: &str) -> Option<ClassUnicode> {
     let parse = |property| regex_syntax::parse(&format!(r"\p{{{property}={name}}}")).ok();
     match parse("gc").or_else(|| parse("sc"))?.into_kind() {
         HirKind::Class(Class::Unicode(class)) => Some(class),
-        HirKind::Literal(one) => Some(ClassUnicode::new(
-            str::from_utf8(&one.0).ok()?.chars().map(|one| ClassUnicodeRange::new(one, one)),
-        )),
+        // The parser turns a class of one character into a literal.
+        HirKind::Literal(literal) => {
+            let text = str::from_utf8(&literal.0).ok()?;
+            Some(ClassUnicode::new(text.chars().map(|char| ClassUnicodeRange::new(char, char))))
+        }
         _ => None,
     }
 }

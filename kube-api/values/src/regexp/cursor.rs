@@ -2,6 +2,15 @@
 
 use super::Error;
 
+/// The bounds of a repetition operator.
+#[derive(Clone, Copy)]
+pub(super) struct RepeatBounds {
+    pub(super) min: u32,
+    /// `None` if there is no upper bound.
+    pub(super) max: Option<u32>,
+}
+
+/// A position in a pattern. A copy serves to look ahead, or to mark the start of the text that an error quotes.
 #[derive(Clone, Copy)]
 pub(super) struct PatternCursor<'p> {
     pub(super) rest: &'p str,
@@ -17,8 +26,11 @@ impl<'p> PatternCursor<'p> {
         char
     }
 
+    /// Consumes `prefix` if it is next, and returns whether it was.
     pub(super) fn eat(&mut self, prefix: &str) -> bool {
-        self.rest.strip_prefix(prefix).map(|rest| self.rest = rest).is_some()
+        let Some(rest) = self.rest.strip_prefix(prefix) else { return false };
+        self.rest = rest;
+        true
     }
 
     /// Consumes input up to and including `end`, and returns the text before `end`. Consumes nothing if `end`
@@ -39,24 +51,28 @@ impl<'p> PatternCursor<'p> {
         Error::new(cause, self.consumed_since(start))
     }
 
-    /// Parses `*`, `+`, `?` or `{n,m}` into the minimum and maximum repetition count.
-    pub(super) fn parse_repetition(&mut self) -> Option<(u32, Option<u32>)> {
+    /// Parses `*`, `+`, `?` or `{n,m}`, if one is next. Consumes nothing otherwise.
+    pub(super) fn parse_repetition(&mut self) -> Option<RepeatBounds> {
         let mut ahead = *self;
-        let counts = match ahead.next()? {
-            '*' => (0, None),
-            '+' => (1, None),
-            '?' => (0, Some(1)),
+        let bounds = match ahead.next()? {
+            '*' => RepeatBounds { min: 0, max: None },
+            '+' => RepeatBounds { min: 1, max: None },
+            '?' => RepeatBounds { min: 0, max: Some(1) },
             '{' => {
                 let min = ahead.parse_count()?;
                 let max = if ahead.eat(",") { ahead.parse_count() } else { Some(min) };
-                ahead.eat("}").then_some((min, max))?
+                if !ahead.eat("}") {
+                    return None;
+                }
+                RepeatBounds { min, max }
             }
             _ => return None,
         };
         *self = ahead;
-        Some(counts)
+        Some(bounds)
     }
 
+    /// Parses a number without leading zeros. One that overflows saturates, and so fails the limit on repetitions.
     fn parse_count(&mut self) -> Option<u32> {
         let (digits, rest) = self.rest.split_at(self.rest.bytes().take_while(u8::is_ascii_digit).count());
         if digits.is_empty() || (digits.starts_with('0') && digits != "0") {
@@ -98,18 +114,27 @@ impl<'p> PatternCursor<'p> {
         let more = self.rest.bytes().take(2).take_while(|byte| matches!(byte, b'0'..=b'7')).count();
         let (digits, rest) = self.rest.split_at(more);
         self.rest = rest;
-        (first == '0' || more > 0).then(|| u32::from_str_radix(&format!("{first}{digits}"), 8).ok())?
+        if first != '0' && digits.is_empty() {
+            return None;
+        }
+        u32::from_str_radix(&format!("{first}{digits}"), 8).ok()
     }
 
+    /// Parses the rest of `\xFF` or `\x{10FFFF}`.
     fn parse_hex(&mut self) -> Option<u32> {
         if !self.eat("{") {
+            // Both characters are consumed before they are checked, so that an error quotes both.
             let high = self.next()?;
-            let low = self.next();
-            return Some(high.to_digit(16)? * 16 + low?.to_digit(16)?);
+            let low = self.next()?;
+            return Some(high.to_digit(16)? * 16 + low.to_digit(16)?);
         }
+
         let mut code = self.next()?.to_digit(16)?;
         while !self.eat("}") {
-            code = Some(code * 16 + self.next()?.to_digit(16)?).filter(|code| *code <= char::MAX.into())?;
+            code = code * 16 + self.next()?.to_digit(16)?;
+            if code > u32::from(char::MAX) {
+                return None;
+            }
         }
         Some(code)
     }

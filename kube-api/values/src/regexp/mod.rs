@@ -115,18 +115,9 @@ impl Regex {
         let translated = self.alphabet.translate(text);
         let offset = alphabet::offset_mapper(text, &translated);
         let part = |start, end| text.get(offset(start)..offset(end)).unwrap_or_default();
-        let number = |name: &str| {
-            self.capture_names.iter().position(|candidate| candidate == name).map(|index| index + 1)
-        };
 
-        let mut last_group = 0;
-        interpolate::string(
-            template,
-            |index, _| last_group = last_group.max(index),
-            number,
-            &mut String::new(),
-        );
-        let hir = without_groups_after(&self.hir, last_group);
+        // Every tracked group takes memory, so those that the template cannot need are left out.
+        let hir = without_groups_after(&self.hir, self.last_group_in(template));
         let Some(automaton) = build(&hir, WhichCaptures::All) else { return text.to_owned() };
 
         let mut replaced = String::new();
@@ -134,13 +125,35 @@ impl Regex {
         for captures in automaton.captures_iter(&*translated) {
             let Some(whole) = captures.get_match() else { continue };
             replaced.push_str(part(done, whole.start()));
-            let group = |index, out: &mut String| {
-                out.extend(captures.get_group(index).map(|span| part(span.start, span.end)));
-            };
-            interpolate::string(template, group, number, &mut replaced);
+            interpolate::string(
+                template,
+                |index, out| {
+                    if let Some(span) = captures.get_group(index) {
+                        out.push_str(part(span.start, span.end));
+                    }
+                },
+                |name| self.group_number(name),
+                &mut replaced,
+            );
             done = whole.end();
         }
         replaced + part(done, translated.len())
+    }
+
+    /// Returns the highest group number that a replacement template refers to.
+    fn last_group_in(&self, template: &str) -> usize {
+        let mut last_group = 0;
+        interpolate::string(
+            template,
+            |index, _| last_group = last_group.max(index),
+            |name| self.group_number(name),
+            &mut String::new(),
+        );
+        last_group
+    }
+
+    fn group_number(&self, name: &str) -> Option<usize> {
+        self.capture_names.iter().position(|candidate| candidate == name).map(|index| index + 1)
     }
 
     /// Returns the automaton, building it on first use. Building does not fail, because the parser has

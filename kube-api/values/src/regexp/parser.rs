@@ -6,7 +6,7 @@ use regex_syntax::hir::{ClassUnicode, Hir, Look};
 
 use super::Error;
 use super::class::{CaseSensitivity, MAX_CLASS_WORK};
-use super::cursor::PatternCursor;
+use super::cursor::{PatternCursor, RepeatBounds};
 use super::subexpression::{MAX_HEIGHT, MAX_REPEAT, MAX_SIZE, Subexpression, TOO_LARGE};
 
 const ASSERTIONS: [(&str, Look); 4] =
@@ -44,33 +44,38 @@ impl UnclosedGroup {
 struct RegexParser<'p> {
     pattern: &'p str,
     cursor: PatternCursor<'p>,
+    /// The innermost open group. The pattern as a whole counts as one.
     group: UnclosedGroup,
+    /// The groups around it, outermost first.
     outer: Vec<UnclosedGroup>,
+    /// The name of each capture group so far, which is empty for an unnamed one.
     names: Vec<String>,
 }
 
 /// Parses a pattern, and returns its syntax tree and the names of its capture groups.
 pub(super) fn parse(pattern: &str) -> Result<(Subexpression, Vec<String>), Error> {
+    if pattern.len() > MAX_SIZE {
+        return Err(Error::new(TOO_LARGE, pattern));
+    }
+
     let cursor = PatternCursor { rest: pattern, class_work: 0 };
     let group = UnclosedGroup::default();
     let mut parser = RegexParser { pattern, cursor, group, outer: Vec::new(), names: Vec::new() };
-    parser.check_size(pattern.len() <= MAX_SIZE)?;
     while !parser.cursor.rest.is_empty() {
         parser.parse_token()?;
     }
     if !parser.outer.is_empty() {
         return Err(Error::new("missing closing )", pattern));
     }
-    let piece = take(&mut parser.group).end();
-    parser.check_size(piece.size <= MAX_SIZE)?;
+
+    let piece = parser.group.end();
+    if piece.size > MAX_SIZE {
+        return Err(Error::new(TOO_LARGE, pattern));
+    }
     Ok((piece, parser.names))
 }
 
 impl RegexParser<'_> {
-    fn check_size(&self, within_limit: bool) -> Result<(), Error> {
-        if within_limit { Ok(()) } else { Err(Error::new(TOO_LARGE, self.pattern)) }
-    }
-
     fn push(&mut self, piece: Subexpression) -> Result<(), Error> {
         if piece.height > MAX_HEIGHT {
             return Err(Error::new("expression nests too deeply", self.pattern));
@@ -80,19 +85,24 @@ impl RegexParser<'_> {
     }
 
     fn push_class(&mut self, class: ClassUnicode) -> Result<(), Error> {
-        self.check_size(self.cursor.class_work <= MAX_CLASS_WORK)?;
+        if self.cursor.class_work > MAX_CLASS_WORK {
+            return Err(Error::new(TOO_LARGE, self.pattern));
+        }
         self.push(Subexpression::class(class))
     }
 
     fn parse_token(&mut self) -> Result<(), Error> {
         let start = self.cursor;
         let flags = self.group.flags;
-        if let Some(counts) = self.cursor.parse_repetition() {
-            return self.apply_repetition(counts, start, None);
+        if let Some(bounds) = self.cursor.parse_repetition() {
+            return self.apply_repetition(bounds, start, None);
         }
-        if let Some((_, look)) = ASSERTIONS.iter().find(|(name, _)| self.cursor.eat(name)) {
-            return self.push(Subexpression::look(*look));
+        for (escape, look) in ASSERTIONS {
+            if self.cursor.eat(escape) {
+                return self.push(Subexpression::look(look));
+            }
         }
+
         match self.cursor.next() {
             Some('(') => self.parse_group_start(start),
             Some(')') => {
@@ -114,7 +124,7 @@ impl RegexParser<'_> {
                 let mut class = if flags.dot_all {
                     ClassUnicode::empty()
                 } else {
-                    self.cursor.range(CaseSensitivity::Sensitive, 0x0a, 0x0a)
+                    self.cursor.range(CaseSensitivity::Sensitive, '\n'.into(), '\n'.into())
                 };
                 class.negate();
                 self.push_class(class)
@@ -130,15 +140,20 @@ impl RegexParser<'_> {
     fn parse_characters(&mut self, case: CaseSensitivity) -> Result<(), Error> {
         if self.cursor.eat(r"\Q") {
             let quoted = self.cursor.take_until(r"\E").unwrap_or_else(|| take(&mut self.cursor.rest));
-            return quoted.chars().try_for_each(|char| {
+            for char in quoted.chars() {
                 let class = self.cursor.range(case, char.into(), char.into());
-                self.push_class(class)
-            });
+                self.push_class(class)?;
+            }
+            return Ok(());
         }
-        let class = match self.cursor.parse_escaped_class(case) {
-            Some(class) => class?,
+
+        let class = match self.cursor.parse_escaped_class(case)? {
+            Some(class) => class,
             None if self.cursor.rest.starts_with('[') => self.cursor.parse_bracketed_class(case)?,
-            None => self.cursor.parse_literal().map(|code| self.cursor.range(case, code, code))?,
+            None => {
+                let code = self.cursor.parse_literal()?;
+                self.cursor.range(case, code, code)
+            }
         };
         self.push_class(class)
     }
@@ -147,27 +162,36 @@ impl RegexParser<'_> {
     /// preceding repetition operator, which is an error.
     fn apply_repetition(
         &mut self,
-        (min, max): (u32, Option<u32>),
+        bounds: RepeatBounds,
         start: PatternCursor<'_>,
         before: Option<PatternCursor<'_>>,
     ) -> Result<(), Error> {
-        if max.unwrap_or(min) > MAX_REPEAT || max.is_some_and(|max| max < min) {
+        let largest = bounds.max.unwrap_or(bounds.min);
+        if largest > MAX_REPEAT || largest < bounds.min {
             return Err(self.cursor.error("invalid repeat count", start));
         }
-        let greedy = self.cursor.eat("?") == self.group.flags.lazy;
+
+        // The flag `U` swaps the meanings of `x*` and `x*?`.
+        let has_question_mark = self.cursor.eat("?");
+        let greedy = has_question_mark == self.group.flags.lazy;
         if let Some(before) = before {
             return Err(self.cursor.error("invalid nested repetition operator", before));
         }
-        let missing = || self.cursor.error("missing argument to repetition operator", start);
-        let piece = self.group.sequence.pop().ok_or_else(missing)?.repeated((min, max), greedy);
+
+        let Some(operand) = self.group.sequence.pop() else {
+            return Err(self.cursor.error("missing argument to repetition operator", start));
+        };
+        let piece = operand.repeated(bounds, greedy);
         if piece.repeat_count > MAX_REPEAT {
             return Err(self.cursor.error("invalid repeat count", start));
         }
         self.push(piece)?;
+
         let next = self.cursor;
-        self.cursor
-            .parse_repetition()
-            .map_or(Ok(()), |counts| self.apply_repetition(counts, next, Some(start)))
+        match self.cursor.parse_repetition() {
+            Some(bounds) => self.apply_repetition(bounds, next, Some(start)),
+            None => Ok(()),
+        }
     }
 
     /// Parses the start of a group, after its opening parenthesis.
@@ -192,11 +216,12 @@ impl RegexParser<'_> {
     }
 
     fn enter_group(&mut self, flags: RegexFlags, capture: Option<u32>) {
-        self.outer
-            .push(replace(&mut self.group, UnclosedGroup { flags, capture, ..UnclosedGroup::default() }));
+        let inner = UnclosedGroup { flags, capture, ..UnclosedGroup::default() };
+        let outer = replace(&mut self.group, inner);
+        self.outer.push(outer);
     }
 
-    /// Parses the flags in `(?i-s)` or `(?i-s:`, after the `?`.
+    /// Parses and applies the flags in `(?i-s)` or `(?i-s:`, after the `?`. Returns `None` if they are malformed.
     fn parse_flags(&mut self) -> Option<()> {
         let mut flags = self.group.flags;
         let mut on = true;
@@ -211,12 +236,17 @@ impl RegexParser<'_> {
                 's' => flags.dot_all = on,
                 'U' => flags.lazy = on,
                 '-' if on => on = false,
-                ':' if last != '-' => break self.enter_group(flags, None),
-                ')' if last != '-' => break self.group.flags = flags,
+                ':' if last != '-' => {
+                    self.enter_group(flags, None);
+                    return Some(());
+                }
+                ')' if last != '-' => {
+                    self.group.flags = flags;
+                    return Some(());
+                }
                 _ => return None,
             }
             last = char;
         }
-        Some(())
     }
 }

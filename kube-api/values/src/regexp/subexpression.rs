@@ -2,7 +2,10 @@
 
 use regex_syntax::hir::{Capture, Class, ClassUnicode, Hir, HirKind, Look, Repetition};
 
+use super::cursor::RepeatBounds;
+
 pub(super) const TOO_LARGE: &str = "expression too large";
+/// The maximum number of characters and operators, with counted repetitions expanded.
 pub(super) const MAX_SIZE: usize = 200_000;
 /// The maximum height of the syntax tree, limited because automata are built recursively.
 pub(super) const MAX_HEIGHT: usize = 250;
@@ -39,14 +42,10 @@ impl Subexpression {
         };
 
         let size = parts.iter().fold(0_usize, |sum, part| sum.saturating_add(part.size)).max(1);
-        let height = parts.iter().map(|part| part.height).max().unwrap_or(1) + usize::from(parts.len() > 1);
-        let repeat = parts.iter().map(|part| part.repeat_count).max().unwrap_or(1);
-        Self {
-            hir: join(parts.into_iter().map(|part| part.hir).collect()),
-            size,
-            height,
-            repeat_count: repeat,
-        }
+        let height = parts.iter().map(|part| part.height).max().unwrap_or(0) + 1;
+        let repeat_count = parts.iter().map(|part| part.repeat_count).max().unwrap_or(1);
+        let hir = join(parts.into_iter().map(|part| part.hir).collect());
+        Self { hir, size, height, repeat_count }
     }
 
     pub(super) fn captured(self, index: u32) -> Self {
@@ -59,7 +58,8 @@ impl Subexpression {
         }
     }
 
-    pub(super) fn repeated(self, (min, max): (u32, Option<u32>), greedy: bool) -> Self {
+    pub(super) fn repeated(self, bounds: RepeatBounds, greedy: bool) -> Self {
+        let RepeatBounds { min, max } = bounds;
         let times = max.unwrap_or(min).max(1);
         let size = self.size.saturating_add(1).saturating_mul(usize::try_from(times).unwrap_or(usize::MAX));
         let repeat = if max == Some(0) { 1 } else { self.repeat_count.saturating_mul(times) };

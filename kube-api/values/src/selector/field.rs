@@ -31,10 +31,11 @@ impl FieldSelector {
     /// Returns [`SelectorError`] with the same message as upstream's parser.
     pub fn parse(text: &str) -> Result<Self, SelectorError> {
         let mut requirements = Vec::new();
-        for term in split_terms(text).filter(|t| !t.is_empty()) {
-            requirements.push(parse_requirement(term).ok_or_else(|| {
-                SelectorError(format!("invalid selector: '{text}'; can't understand '{term}'"))
-            })??);
+        for term in split_terms(text).filter(|term| !term.is_empty()) {
+            let Some(requirement) = parse_requirement(term)? else {
+                return Err(SelectorError(format!("invalid selector: '{text}'; can't understand '{term}'")));
+            };
+            requirements.push(requirement);
         }
         Ok(Self { requirements })
     }
@@ -77,16 +78,19 @@ fn split_terms(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-fn parse_requirement(term: &str) -> Option<Result<FieldRequirement, SelectorError>> {
-    let at = term.find(['=', '!'])?;
-    let (field, rest) = term.split_at(at);
-    let (equal, value) = match rest {
-        _ if rest.starts_with("!=") => (false, rest.get(2..)?),
-        _ if rest.starts_with("==") => (true, rest.get(2..)?),
-        _ if rest.starts_with('=') => (true, rest.get(1..)?),
-        _ => return None,
-    };
-    Some(unescape(value).map(|value| FieldRequirement { field: field.to_owned(), equal, value }))
+/// Parses `field=value`, `field==value` or `field!=value`. Returns `None` if the term has no such operator.
+fn parse_requirement(term: &str) -> Result<Option<FieldRequirement>, SelectorError> {
+    let Some(operator_start) = term.find(['=', '!']) else { return Ok(None) };
+    let (field, rest) = term.split_at(operator_start);
+
+    // `==` is tried before `=`, which is its prefix.
+    for operator in ["!=", "==", "="] {
+        if let Some(escaped) = rest.strip_prefix(operator) {
+            let value = unescape(escaped)?;
+            return Ok(Some(FieldRequirement { field: field.to_owned(), equal: operator != "!=", value }));
+        }
+    }
+    Ok(None)
 }
 
 fn unescape(value: &str) -> Result<String, SelectorError> {

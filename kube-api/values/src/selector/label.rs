@@ -1,5 +1,6 @@
 //! Label selectors.
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::iter::Peekable;
@@ -7,8 +8,9 @@ use std::vec::IntoIter;
 
 use serde_json::Value;
 
-use super::SelectorError;
 use super::lexer::{SelectorToken, tokenize};
+use super::{SelectorError, compare_integers};
+use crate::json::{items, text};
 use crate::names;
 
 /// The length in bytes after which a requirement's further errors are dropped. Each error repeats the key, so
@@ -53,34 +55,52 @@ pub struct LabelSelector {
 
 impl LabelRequirement {
     fn matches(&self, value: Option<&str>) -> bool {
-        let number = |text: &str| text.parse::<i64>().ok();
-        let bound = || self.values.first().and_then(|v| number(v));
         match self.operator {
-            Operator::In => value.is_some_and(|v| self.values.contains(v)),
-            Operator::NotIn => value.is_none_or(|v| !self.values.contains(v)),
+            Operator::In => value.is_some_and(|value| self.values.contains(value)),
+            Operator::NotIn => value.is_none_or(|value| !self.values.contains(value)),
             Operator::Exists => value.is_some(),
             Operator::DoesNotExist => value.is_none(),
-            Operator::GreaterThan => value.and_then(number).zip(bound()).is_some_and(|(v, b)| v > b),
-            Operator::LessThan => value.and_then(number).zip(bound()).is_some_and(|(v, b)| v < b),
+            Operator::GreaterThan => self.compare_with_bound(value) == Some(Ordering::Greater),
+            Operator::LessThan => self.compare_with_bound(value) == Some(Ordering::Less),
         }
     }
 
+    fn compare_with_bound(&self, value: Option<&str>) -> Option<Ordering> {
+        compare_integers(value, self.values.first()?)
+    }
+
+    /// Creates the requirement `key=value`.
+    fn equals(key: &str, value: &str) -> Self {
+        Self { key: key.to_owned(), operator: Operator::In, values: BTreeSet::from([value.to_owned()]) }
+    }
+
     fn validated(self) -> Result<Self, SelectorError> {
-        let value_errors = self.values.iter().enumerate().flat_map(|(i, value)| self.value_errors(i, value));
-        let mut errors = Vec::new();
-        let mut length = 0;
-        for error in key_error(&self.key, "key").into_iter().chain(value_errors) {
-            length += error.len();
-            errors.push(error);
-            if length > MAX_ERROR_BYTES {
-                break;
-            }
-        }
-        match errors.as_slice() {
+        match self.errors().as_slice() {
             [] => Ok(self),
             [one] => Err(SelectorError(one.clone())),
             many => Err(SelectorError(format!("[{}]", many.join(", ")))),
         }
+    }
+
+    /// Returns the messages for an invalid key and invalid values, until they exceed [`MAX_ERROR_BYTES`].
+    fn errors(&self) -> Vec<String> {
+        let mut errors = Vec::new();
+        let mut length = 0;
+        if let Some(error) = key_error(&self.key, "key") {
+            length += error.len();
+            errors.push(error);
+        }
+
+        for (index, value) in self.values.iter().enumerate() {
+            for error in self.value_errors(index, value) {
+                if length > MAX_ERROR_BYTES {
+                    return errors;
+                }
+                length += error.len();
+                errors.push(error);
+            }
+        }
+        errors
     }
 
     fn value_errors(&self, index: usize, value: &str) -> Vec<String> {
@@ -105,7 +125,10 @@ impl LabelRequirement {
 
 fn key_error(key: &str, path: &str) -> Option<String> {
     let messages = names::label_key(key);
-    (!messages.is_empty()).then(|| invalid_value(path, key, &messages.join("; ")))
+    if messages.is_empty() {
+        return None;
+    }
+    Some(invalid_value(path, key, &messages.join("; ")))
 }
 
 fn invalid_value(path: &str, value: &str, detail: &str) -> String {
@@ -131,12 +154,12 @@ impl LabelSelector {
     /// Returns [`SelectorError`] if a key, value or operator is invalid.
     pub fn from_object(object: &Value) -> Result<Self, SelectorError> {
         let mut requirements = Vec::new();
-        for (key, value) in object.get("matchLabels").and_then(Value::as_object).into_iter().flatten() {
-            let values = BTreeSet::from([value.as_str().unwrap_or_default().to_owned()]);
-            requirements
-                .push(LabelRequirement { key: key.clone(), operator: Operator::In, values }.validated()?);
+        if let Some(labels) = object["matchLabels"].as_object() {
+            for (key, value) in labels {
+                requirements.push(LabelRequirement::equals(key, text(value)).validated()?);
+            }
         }
-        for expression in object.get("matchExpressions").and_then(Value::as_array).into_iter().flatten() {
+        for expression in items(&object["matchExpressions"]) {
             requirements.push(expression_requirement(expression)?.validated()?);
         }
         requirements.sort_by(|a, b| a.key.cmp(&b.key));
@@ -145,12 +168,8 @@ impl LabelSelector {
 
     /// Builds a selector from a plain label map, as in a Service's `spec.selector`.
     pub fn from_map<'a>(labels: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
-        let requirement = |(key, value): (&str, &str)| LabelRequirement {
-            key: key.to_owned(),
-            operator: Operator::In,
-            values: BTreeSet::from([value.to_owned()]),
-        };
-        let mut requirements: Vec<_> = labels.into_iter().map(requirement).collect();
+        let mut requirements: Vec<_> =
+            labels.into_iter().map(|(key, value)| LabelRequirement::equals(key, value)).collect();
         requirements.sort_by(|a, b| a.key.cmp(&b.key));
         Self { requirements }
     }
@@ -173,17 +192,15 @@ impl LabelSelector {
 }
 
 fn expression_requirement(expression: &Value) -> Result<LabelRequirement, SelectorError> {
-    let text = |key: &str| expression.get(key).and_then(Value::as_str).unwrap_or_default();
-    let operator = match text("operator") {
+    let operator = match text(&expression["operator"]) {
         "In" => Operator::In,
         "NotIn" => Operator::NotIn,
         "Exists" => Operator::Exists,
         "DoesNotExist" => Operator::DoesNotExist,
         other => return Err(SelectorError(format!("{other:?} is not a valid label selector operator"))),
     };
-    let values = expression.get("values").and_then(Value::as_array).into_iter().flatten();
-    let values = values.filter_map(Value::as_str).map(str::to_owned).collect();
-    Ok(LabelRequirement { key: text("key").to_owned(), operator, values })
+    let values = items(&expression["values"]).iter().filter_map(Value::as_str).map(str::to_owned).collect();
+    Ok(LabelRequirement { key: text(&expression["key"]).to_owned(), operator, values })
 }
 
 impl fmt::Display for LabelSelector {
@@ -270,23 +287,20 @@ impl LabelSelectorParser {
             let operator = if absent { Operator::DoesNotExist } else { Operator::Exists };
             return LabelRequirement { key, operator, values: BTreeSet::new() }.validated();
         }
-        let (operator, many) = self.operator()?;
-        let values = if many { self.values()? } else { self.exact_value()? };
+
+        let (operator, values) = match self.next() {
+            SelectorToken::Identifier(word) if word == "in" => (Operator::In, self.values()?),
+            SelectorToken::Identifier(word) if word == "notin" => (Operator::NotIn, self.values()?),
+            SelectorToken::Symbol("=" | "==") => (Operator::In, self.exact_value()?),
+            SelectorToken::Symbol("!=") => (Operator::NotIn, self.exact_value()?),
+            SelectorToken::Symbol(">") => (Operator::GreaterThan, self.exact_value()?),
+            SelectorToken::Symbol("<") => (Operator::LessThan, self.exact_value()?),
+            other => return Err(unexpected_token(&other, "in, notin, =, ==, !=, gt, lt")),
+        };
         LabelRequirement { key, operator, values }.validated()
     }
 
-    fn operator(&mut self) -> Result<(Operator, bool), SelectorError> {
-        Ok(match self.next() {
-            SelectorToken::Identifier(word) if word == "in" => (Operator::In, true),
-            SelectorToken::Identifier(word) if word == "notin" => (Operator::NotIn, true),
-            SelectorToken::Symbol("=" | "==") => (Operator::In, false),
-            SelectorToken::Symbol("!=") => (Operator::NotIn, false),
-            SelectorToken::Symbol(">") => (Operator::GreaterThan, false),
-            SelectorToken::Symbol("<") => (Operator::LessThan, false),
-            other => return Err(unexpected_token(&other, "in, notin, =, ==, !=, gt, lt")),
-        })
-    }
-
+    /// Parses the single value after an operator such as `=`. A missing value is the empty string.
     fn exact_value(&mut self) -> Result<BTreeSet<String>, SelectorError> {
         match self.peek() {
             SelectorToken::End | SelectorToken::Symbol(",") => Ok(BTreeSet::from([String::new()])),

@@ -22,35 +22,41 @@ impl SelectorToken {
     }
 }
 
+/// The operators and punctuation. A symbol comes before any that is its prefix.
 const SYMBOLS: [&str; 9] = ["==", "!=", "=", "!", "(", ")", ",", ">", "<"];
-const SPECIAL: &str = "=!(),><";
+const WHITESPACE: [char; 4] = [' ', '\t', '\r', '\n'];
 
+/// Splits a selector into tokens, of which the last is [`SelectorToken::End`].
 pub(super) fn tokenize(mut text: &str) -> Vec<SelectorToken> {
     let mut tokens = Vec::new();
     loop {
-        text = text.trim_start_matches([' ', '\t', '\r', '\n']);
+        text = text.trim_start_matches(WHITESPACE);
         if text.is_empty() {
             tokens.push(SelectorToken::End);
             return tokens;
         }
-        let symbol = SYMBOLS.iter().find(|s| text.starts_with(**s));
-        let length = match symbol {
-            Some(symbol) => {
-                tokens.push(SelectorToken::Symbol(symbol));
-                symbol.len()
-            }
-            None => {
-                let stop = |c: char| SPECIAL.contains(c) || matches!(c, ' ' | '\t' | '\r' | '\n' | '\0');
-                let end = text.find(stop).unwrap_or(text.len());
-                match text.get(..end).filter(|word| !word.is_empty()) {
-                    Some(word) => tokens.push(SelectorToken::Identifier(word.to_owned())),
-                    None => {
-                        tokens.push(SelectorToken::Invalid("error expected: keyword found ''".to_owned()))
-                    }
-                }
-                end.max(1)
-            }
-        };
-        text = text.get(length..).unwrap_or_default();
+
+        let (token, rest) = split_token(text);
+        tokens.push(token);
+        text = rest;
     }
+}
+
+/// Returns the token with which `text` starts, and the text after it.
+fn split_token(text: &str) -> (SelectorToken, &str) {
+    for symbol in SYMBOLS {
+        if let Some(rest) = text.strip_prefix(symbol) {
+            return (SelectorToken::Symbol(symbol), rest);
+        }
+    }
+    if let Some(rest) = text.strip_prefix('\0') {
+        return (SelectorToken::Invalid("error expected: keyword found ''".to_owned()), rest);
+    }
+
+    let (word, rest) = text.split_at(text.find(ends_identifier).unwrap_or(text.len()));
+    (SelectorToken::Identifier(word.to_owned()), rest)
+}
+
+fn ends_identifier(char: char) -> bool {
+    matches!(char, '=' | '!' | '(' | ')' | ',' | '>' | '<' | '\0') || WHITESPACE.contains(&char)
 }

@@ -101,9 +101,9 @@ impl<'de> Deserializer<'de> for &'de YamlNode {
         visitor: V,
     ) -> Result<V::Value, Error> {
         let Some(entries) = self.entries() else { return self.deserialize_any(visitor) };
-        let is_given =
-            |(key, value): &&(YamlNode, YamlNode)| !value.is_null() || !fields.contains(&key.text());
-        self.with_line(visitor.visit_map(map_deserializer(dedup_keys(entries).into_iter().filter(is_given))))
+        let mut entries = dedup_keys(entries);
+        entries.retain(|(key, value)| !value.is_null() || !fields.contains(&key.text()));
+        self.with_line(visitor.visit_map(map_deserializer(entries)))
     }
 
     fn deserialize_enum<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Result<V::Value, Error> {

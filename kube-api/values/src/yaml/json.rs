@@ -1,6 +1,6 @@
 //! Converts a YAML document to JSON text in which every value keeps its YAML line number.
 
-use serde::de::DeserializeOwned;
+use serde::de::{Deserialize, DeserializeOwned};
 use serde_json::Value;
 
 use super::node::{YamlNode, YamlNodeKind, dedup_keys};
@@ -17,6 +17,7 @@ impl Document {
         let mut writer = JsonWriter { text: String::new(), line: 1 };
         writer.write_node(&self.root)?;
         serde_json::from_str(&writer.text).map_err(|error| {
+            // serde_json appends a position, whose column is that of the JSON text and not of the YAML.
             let message = error.to_string();
             let cause = message.rsplit_once(" at line ").map_or(message.as_str(), |(cause, _)| cause);
             Error::new(u32::try_from(error.line()).unwrap_or_default(), cause)
@@ -26,38 +27,51 @@ impl Document {
 
 struct JsonWriter {
     text: String,
+    /// The one-based number of the last line of `text`.
     line: u32,
 }
 
 impl JsonWriter {
     fn write_node(&mut self, node: &YamlNode) -> Result<(), Error> {
-        self.text.extend((self.line..node.line).map(|_| '\n'));
-        self.line = self.line.max(node.line);
+        while self.line < node.line {
+            self.text.push('\n');
+            self.line += 1;
+        }
+
         match &node.kind {
-            YamlNodeKind::List(items) => self.write_collection(['[', ']'], items.iter(), Self::write_node),
-            YamlNodeKind::Map(entries) => {
-                self.write_collection(['{', '}'], dedup_keys(entries), |this, (key, value)| {
-                    this.write_node(key)?;
-                    this.text.push(':');
-                    this.write_node(value)
-                })
+            YamlNodeKind::List(items) => self.write_array(items),
+            YamlNodeKind::Map(entries) => self.write_object(entries),
+            YamlNodeKind::Null | YamlNodeKind::Scalar(..) => {
+                let value = Value::deserialize(node)?;
+                self.text.push_str(&value.to_string());
+                Ok(())
             }
-            _ => serde::Deserialize::deserialize(node).map(|value: Value| self.text += &value.to_string()),
         }
     }
 
-    fn write_collection<T>(
-        &mut self,
-        [open, close]: [char; 2],
-        parts: impl IntoIterator<Item = T>,
-        write: impl Fn(&mut Self, T) -> Result<(), Error>,
-    ) -> Result<(), Error> {
-        self.text.push(open);
-        for (at, part) in parts.into_iter().enumerate() {
-            self.text.extend((at > 0).then_some(','));
-            write(self, part)?;
+    fn write_array(&mut self, items: &[YamlNode]) -> Result<(), Error> {
+        self.text.push('[');
+        for (index, item) in items.iter().enumerate() {
+            if index > 0 {
+                self.text.push(',');
+            }
+            self.write_node(item)?;
         }
-        self.text.push(close);
+        self.text.push(']');
+        Ok(())
+    }
+
+    fn write_object(&mut self, entries: &[(YamlNode, YamlNode)]) -> Result<(), Error> {
+        self.text.push('{');
+        for (index, (key, value)) in dedup_keys(entries).into_iter().enumerate() {
+            if index > 0 {
+                self.text.push(',');
+            }
+            self.write_node(key)?;
+            self.text.push(':');
+            self.write_node(value)?;
+        }
+        self.text.push('}');
         Ok(())
     }
 }

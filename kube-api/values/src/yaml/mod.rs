@@ -113,8 +113,11 @@ impl Document {
     ///
     /// # Errors
     /// Reports the first duplicate key in a mapping.
-    pub fn strict(mut self) -> Result<Self, Error> {
-        self.duplicate_key_error.take().map_or(Ok(self), Err)
+    pub fn strict(self) -> Result<Self, Error> {
+        match self.duplicate_key_error {
+            Some(error) => Err(error),
+            None => Ok(self),
+        }
     }
 
     /// Removes the given top-level keys, and the `null` entries of every mapping.
@@ -142,26 +145,39 @@ impl Document {
 pub struct Error {
     /// The one-based line number; 0 if unknown.
     line: u32,
-    message: String,
+    kind: ErrorKind,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+enum ErrorKind {
+    #[error("document has too many nodes")]
+    TooLarge,
+    /// Invalid input, with the message for its author. serde passes its errors only as text.
+    #[error("{0}")]
+    Invalid(String),
 }
 
 impl Error {
     fn new(line: u32, message: impl Into<String>) -> Self {
-        Self { line, message: message.into() }
+        Self { line, kind: ErrorKind::Invalid(message.into()) }
+    }
+
+    fn too_large(line: u32) -> Self {
+        Self { line, kind: ErrorKind::TooLarge }
     }
 
     /// Whether the input has more nodes than the limit allows.
     #[must_use]
     pub fn is_too_large(&self) -> bool {
-        self.message == parser::TOO_LARGE
+        self.kind == ErrorKind::TooLarge
     }
 }
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.line {
-            0 => f.write_str(&self.message),
-            line => write!(f, "line {line}: {}", self.message),
+            0 => write!(f, "{}", self.kind),
+            line => write!(f, "line {line}: {}", self.kind),
         }
     }
 }

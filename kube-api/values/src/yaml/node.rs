@@ -68,8 +68,12 @@ fn is_merge(key: &YamlNode) -> bool {
 /// Returns an error for the first duplicate key, if any.
 pub(super) fn find_duplicate_key(entries: &[(YamlNode, YamlNode)]) -> Option<Error> {
     let mut seen = HashSet::new();
-    let (key, _) = entries.iter().find(|(key, _)| !is_merge(key) && !seen.insert(key.text()))?;
-    Some(Error::new(key.line, format!("key {:?} already set in map", key.text())))
+    for (key, _) in entries {
+        if !is_merge(key) && !seen.insert(key.text()) {
+            return Some(Error::new(key.line, format!("key {:?} already set in map", key.text())));
+        }
+    }
+    None
 }
 
 /// Expands each `<<` merge key into the entries of its mappings. Earlier mappings in a merge list take precedence.
@@ -85,11 +89,12 @@ pub(super) fn expand_merge_keys(
             all.push((key, value));
             continue;
         }
-        let sources = if let YamlNodeKind::List(items) = &value.kind {
-            &items[..]
-        } else {
-            std::slice::from_ref(&value)
+
+        let sources = match &value.kind {
+            YamlNodeKind::List(items) => &items[..],
+            _ => std::slice::from_ref(&value),
         };
+        // The last entry for a key wins, so the earliest mapping is added last.
         for source in sources.iter().rev() {
             let YamlNodeKind::Map(more) = &source.kind else {
                 return Err(Error::new(key.line, "map merge requires map or sequence of maps as the value"));

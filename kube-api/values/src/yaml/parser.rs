@@ -8,7 +8,8 @@ use super::alias_budget::{AliasBudget, AliasLimit, FREE_NODES, MAX_GROWTH};
 use super::node::{self, YamlNode, YamlNodeKind};
 use super::{Document, Error, scalar};
 
-pub(super) const TOO_LARGE: &str = "document has too many nodes";
+/// The anchor ID that the parser gives a node without an anchor.
+const NO_ANCHOR: usize = 0;
 /// The maximum nesting depth. It equals the limit for JSON, to which every document is converted.
 const MAX_DEPTH: usize = 128;
 const MAX_NODES: usize = 800_000;
@@ -62,33 +63,31 @@ impl<'t> YamlParser<'t> {
         }
     }
 
+    /// Returns the next event and its line. The events that only frame documents are skipped.
     fn next_event(&mut self) -> Result<(Event<'t>, u32), Error> {
-        let line = |marker: &granit_parser::Marker| u32::try_from(marker.line()).unwrap_or(u32::MAX);
-        loop {
-            return match self.events.next() {
-                None => Ok((Event::stream_end(), 0)),
-                Some(Err(error)) => Err(Error::new(line(error.marker()), error.info())),
-                Some(Ok((
-                    Event::StreamStart { .. } | Event::DocumentStart { .. } | Event::DocumentEnd { .. },
-                    _,
-                ))) => continue,
-                Some(Ok((event, span))) => Ok((event, line(&span.start))),
-            };
+        for parsed in self.events.by_ref() {
+            let (event, span) = parsed.map_err(|error| Error::new(line_of(error.marker()), error.info()))?;
+            match event {
+                Event::StreamStart { .. } | Event::DocumentStart { .. } | Event::DocumentEnd { .. } => {}
+                event => return Ok((event, line_of(&span.start))),
+            }
         }
+        Ok((Event::stream_end(), 0))
     }
 
     /// Parses the next node at nesting level `depth`; `None` at the end of the collection or of the input.
     fn parse_node(&mut self, depth: usize) -> Result<Option<YamlNode>, Error> {
         let (event, line) = self.next_event()?;
+
+        // The height starts anew, so that afterwards it is that of this node alone.
         let before = self.total;
         self.total.height = depth;
         let found = match event {
-            Event::Alias { anchor_id, .. } => Some((self.resolve_alias(anchor_id, depth, line)?, 0)),
+            Event::Alias { anchor_id, .. } => Some((self.resolve_alias(anchor_id, depth, line)?, NO_ANCHOR)),
             Event::Scalar { value, style, anchor_id, tag, .. } => {
                 self.budget.count_written(value.len());
                 self.count_node(AliasExpandedSize { nodes: 1, bytes: value.len(), height: depth }, line)?;
-                let kind = scalar::resolve(&value, tag_name(tag.as_deref(), style));
-                Some((kind.map_err(|cause| Error::new(line, cause))?, anchor_id))
+                Some((scalar::resolve(&value, tag_name(tag.as_deref(), style), line)?, anchor_id))
             }
             Event::SequenceStart { anchor_id, .. } => {
                 Some((YamlNodeKind::List(self.parse_children(depth, line)?.into()), anchor_id))
@@ -98,9 +97,12 @@ impl<'t> YamlParser<'t> {
         };
         let AliasExpandedSize { nodes, bytes, height } = self.total;
         self.total.height = height.max(before.height);
+
         let Some((kind, anchor)) = found else { return Ok(None) };
         let node = YamlNode { line, kind };
-        if anchor != 0 {
+
+        // An anchor keeps its size, so that each alias is charged without a walk over the node.
+        if anchor != NO_ANCHOR {
             let size = AliasExpandedSize {
                 nodes: nodes - before.nodes,
                 bytes: bytes - before.bytes,
@@ -122,7 +124,12 @@ impl<'t> YamlParser<'t> {
     fn parse_children(&mut self, depth: usize, line: u32) -> Result<Vec<YamlNode>, Error> {
         self.budget.count_written(0);
         self.count_node(AliasExpandedSize { nodes: 1, bytes: 0, height: depth + 1 }, line)?;
-        std::iter::from_fn(|| self.parse_node(depth + 1).transpose()).collect()
+
+        let mut children = Vec::new();
+        while let Some(child) = self.parse_node(depth + 1)? {
+            children.push(child);
+        }
+        Ok(children)
     }
 
     fn parse_mapping(&mut self, depth: usize, line: u32) -> Result<YamlNodeKind, Error> {
@@ -154,7 +161,7 @@ impl<'t> YamlParser<'t> {
         };
 
         if self.nodes > MAX_NODES {
-            Err(Error::new(line, TOO_LARGE))
+            Err(Error::too_large(line))
         } else if self.total.height > MAX_DEPTH {
             Err(Error::new(line, "exceeded max depth"))
         } else if self.total.nodes > MAX_EXPANDED_NODES {
@@ -163,6 +170,10 @@ impl<'t> YamlParser<'t> {
             Ok(())
         }
     }
+}
+
+fn line_of(marker: &granit_parser::Marker) -> u32 {
+    u32::try_from(marker.line()).unwrap_or(u32::MAX)
 }
 
 fn excessive_aliasing(line: u32, limit: AliasLimit) -> Error {

@@ -1,7 +1,9 @@
 //! Resolves YAML 1.1 scalars to null, booleans, numbers and strings.
 
+use super::Error;
 use super::node::YamlNodeKind;
 
+/// The resolved type and value of a scalar other than null.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Scalar {
     Text,
@@ -14,7 +16,7 @@ pub(super) enum Scalar {
 }
 
 /// Resolves a scalar by its tag, such as `int`. A plain scalar has the tag `""`.
-pub(super) fn resolve(text: &str, tag: &str) -> Result<YamlNodeKind, String> {
+pub(super) fn resolve(text: &str, tag: &str, line: u32) -> Result<YamlNodeKind, Error> {
     match (tag, resolve_plain(text)) {
         ("" | "null", None) => Ok(YamlNodeKind::Null),
         ("", Some(scalar))
@@ -22,10 +24,12 @@ pub(super) fn resolve(text: &str, tag: &str) -> Result<YamlNodeKind, String> {
         | ("int" | "float", Some(scalar @ (Scalar::Int(_) | Scalar::Uint(_))))
         | ("float", Some(scalar @ Scalar::Float(_)))
         | ("merge", Some(scalar @ Scalar::Merge)) => Ok(YamlNodeKind::Scalar(text.into(), scalar)),
-        ("null" | "bool" | "int" | "float", _) => Err(format!("cannot decode `{text}` as a !!{tag}")),
+        ("null" | "bool" | "int" | "float", _) => {
+            Err(Error::new(line, format!("cannot decode `{text}` as a !!{tag}")))
+        }
         ("binary", _) => {
-            let bytes =
-                crate::base64::decode(text).map_err(|_| "!!binary value contains invalid base64 data")?;
+            let bytes = crate::base64::decode(text)
+                .map_err(|_| Error::new(line, "!!binary value contains invalid base64 data"))?;
             Ok(YamlNodeKind::Scalar(String::from_utf8_lossy(&bytes).into(), Scalar::Text))
         }
         _ => Ok(YamlNodeKind::Scalar(text.into(), Scalar::Text)),
@@ -63,7 +67,12 @@ fn parse_integer(text: &str) -> Option<Scalar> {
         [b'0', ..] => (8, unsigned),
         _ => (10, unsigned),
     };
-    let magnitude = i128::from(u64::from_str_radix(digits, radix).ok().filter(|_| !digits.starts_with('+'))?);
+
+    // `from_str_radix` would accept a second sign, as in `-+1` or `0x+1`.
+    if digits.starts_with('+') {
+        return None;
+    }
+    let magnitude = i128::from(u64::from_str_radix(digits, radix).ok()?);
     integer_scalar(if text.starts_with('-') { -magnitude } else { magnitude })
 }
 

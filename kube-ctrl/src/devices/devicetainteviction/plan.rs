@@ -75,9 +75,18 @@ fn rule_selects_device(rule: &DeviceTaintRule, device: &Allocated) -> bool {
 }
 
 fn tolerates(toleration: &DeviceToleration, taint: &DeviceTaint) -> bool {
-    let tolerated = [toleration.key.as_deref(), toleration.value.as_deref(), toleration.effect.as_deref()];
-    let actual = [Some(taint.key.as_str()), taint.value.as_deref(), Some(taint.effect.as_str())];
-    kube_api_values::taint::tolerates(toleration.operator.as_deref(), tolerated, actual)
+    let toleration = kube_api_values::taint::Toleration {
+        key: toleration.key.as_deref(),
+        operator: toleration.operator.as_deref(),
+        value: toleration.value.as_deref(),
+        effect: toleration.effect.as_deref(),
+    };
+    let taint = kube_api_values::taint::Taint {
+        key: &taint.key,
+        value: taint.value.as_deref(),
+        effect: &taint.effect,
+    };
+    toleration.tolerates(taint)
 }
 
 /// Returns when the toleration of a taint expires, or `None` if the taint is tolerated forever.

@@ -21,9 +21,9 @@ pub(super) struct CronSchedule {
 /// An error from parsing a schedule or its time zone.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ScheduleError {
-    /// The schedule is malformed. Holds the message with which the API server's validation rejects it.
-    #[error("{0}")]
-    Syntax(String),
+    /// The schedule is malformed. The API server's validation rejects it with the same message.
+    #[error(transparent)]
+    Syntax(cron::CronError),
     /// The time zone is not in the database.
     #[error("unknown time zone {name}")]
     UnknownTimeZone { name: String, source: jiff::Error },

@@ -9,6 +9,9 @@ use super::{EntryNames, KubeconfigError, NamedKubeconfigEntry, kubeconfig_yaml, 
 use crate::pki::certificate::{pem_blocks, public_keys};
 use crate::pki::{Identity, is_signed_by};
 
+/// The number of hexadecimal digits of the CA's hash that follow an entry's name.
+const NAME_SUFFIX_DIGITS: usize = 6;
+
 /// A cluster and a user with inline credentials. The CA identifies their entries in other kubeconfigs.
 #[derive(Debug)]
 pub struct KubeconfigContext {
@@ -22,9 +25,10 @@ impl KubeconfigContext {
     /// Reads the first cluster and the first user of a kubeconfig.
     pub fn parse(text: &str) -> Result<Self, KubeconfigError> {
         let config = parse(text)?;
-        let mut entries = config.clusters.iter().flatten().zip(config.users.iter().flatten());
-        let (cluster, user) =
-            entries.next().ok_or_else(|| KubeconfigError("no cluster or no user".into()))?;
+        let (Some([cluster, ..]), Some([user, ..])) = (config.clusters.as_deref(), config.users.as_deref())
+        else {
+            return Err(KubeconfigError("no cluster or no user".into()));
+        };
 
         Ok(Self {
             server: cluster.text("cluster", "server").to_owned(),
@@ -46,11 +50,20 @@ impl KubeconfigContext {
     /// Returns the names of a kubeconfig's contexts that lead to a cluster with this CA.
     pub fn contexts_in(&self, existing: &str) -> Result<Vec<String>, KubeconfigError> {
         let config = parse(existing)?;
-        let own = Vec::from_iter(config.clusters.iter().flatten().filter(|it| self.owns_cluster(it)));
+        let clusters = config.clusters.as_deref().unwrap_or_default();
+        let own_clusters: Vec<&str> = clusters
+            .iter()
+            .filter(|cluster| self.owns_cluster(cluster))
+            .map(|cluster| cluster.name.as_str())
+            .collect();
 
-        let contexts = config.contexts.iter().flatten();
-        let contexts = contexts.filter(|it| own.iter().any(|own| own.name == it.text("context", "cluster")));
-        Ok(contexts.map(|context| context.name.clone()).collect())
+        let contexts = config.contexts.as_deref().unwrap_or_default();
+        let names = contexts
+            .iter()
+            .filter(|context| own_clusters.contains(&context.text("context", "cluster")))
+            .map(|context| context.name.clone())
+            .collect();
+        Ok(names)
     }
 
     /// Returns whether a kubeconfig has a context called `name`.
@@ -65,10 +78,12 @@ impl KubeconfigContext {
         let users = config.users.as_deref().unwrap_or_default();
         let context = config.contexts.iter().flatten().find(|context| context.name == name);
 
-        let is_named = |cluster: &NamedKubeconfigEntry| {
-            context.is_none_or(|context| context.text("context", "cluster") == cluster.name)
+        // An existing context is updated only if it already leads to this cluster.
+        let mut own_clusters = clusters.iter().filter(|cluster| self.owns_cluster(cluster));
+        let cluster = match context {
+            Some(context) => own_clusters.find(|cluster| cluster.name == context.text("context", "cluster")),
+            None => own_clusters.next(),
         };
-        let cluster = clusters.iter().find(|cluster| is_named(cluster) && self.owns_cluster(cluster));
         if context.is_some() && cluster.is_none() {
             return Ok(None);
         }
@@ -102,8 +117,10 @@ impl KubeconfigContext {
             return Ok(None);
         }
 
-        config.current_context.take_if(|current| contexts.contains(current));
-        config.current_context.get_or_insert_default();
+        let current_context = config.current_context.get_or_insert_default();
+        if contexts.contains(current_context) {
+            current_context.clear();
+        }
         kubeconfig_yaml(&config).map(Some)
     }
 
@@ -116,10 +133,11 @@ impl KubeconfigContext {
 
         let mut hasher = DefaultHasher::new();
         public_keys(&self.ca_pem).hash(&mut hasher);
-        format!("{context}-{:06x}", hasher.finish() >> 40)
+        let hash = format!("{:016x}", hasher.finish());
+        format!("{context}-{}", &hash[..NAME_SUFFIX_DIGITS])
     }
 
-    /// An entry that also trusts a foreign CA may be another cluster's.
+    /// Whether an entry trusts only this cluster's CAs. One that also trusts a foreign CA may be another cluster's.
     fn owns_cluster(&self, cluster: &NamedKubeconfigEntry) -> bool {
         let ours = public_keys(&self.ca_pem);
         let trusted = public_keys(&cluster.pem("cluster", "certificate-authority-data"));
@@ -133,8 +151,10 @@ impl KubeconfigContext {
 }
 
 impl NamedKubeconfigEntry {
+    /// Decodes the inline data in `field`. Data that is absent or malformed reads as empty.
     pub(super) fn pem(&self, kind: &str, field: &str) -> String {
-        String::from_utf8_lossy(&STANDARD.decode(self.text(kind, field)).unwrap_or_default()).into_owned()
+        let bytes = STANDARD.decode(self.text(kind, field)).unwrap_or_default();
+        String::from_utf8_lossy_owned(bytes)
     }
 }
 
