@@ -106,7 +106,8 @@ const POD_SPEC_POINTERS: [&str; 4] =
 pub(super) fn allow_existing_sys_admin(errors: &mut Vec<FieldError>, old: &Value) {
     let mut specs = POD_SPEC_POINTERS.iter().filter_map(|pointer| old.pointer(pointer));
     if specs.any(has_sys_admin_without_escalation) {
-        errors.retain(|error| error.detail != SYS_ADMIN_CONFLICT);
+        // The detail starts with the security context itself, so only its end identifies the error.
+        errors.retain(|error| !error.detail.ends_with(SYS_ADMIN_CONFLICT));
     }
 }
 
