@@ -227,13 +227,13 @@ impl Kubelet {
     pub fn server(&self, allowed: AllowedClients) -> KubeletServer {
         let server = KubeletServer::new(Arc::clone(&self.runtime), self.clock, allowed)
             .with_tracer(self.tracer.clone());
-        let storage = (self.plugins.clone(), self.local.clone());
         server.with_kubelet(
             self.table.clone(),
             Arc::clone(&self.config),
             self.metrics.clone(),
             &self.client,
-            storage,
+            self.plugins.clone(),
+            self.local.clone(),
         )
     }
 

@@ -194,7 +194,8 @@ impl KubeletServer {
         config: Arc<Config>,
         metrics: KubeletMetrics,
         client: &kube::Client,
-        (plugins, local): (StoragePlugins, Option<LocalVolumes>),
+        plugins: StoragePlugins,
+        local: Option<LocalVolumes>,
     ) -> Self {
         let measured = Some((Arc::clone(&config), pods.clone()));
         let stats = Arc::new(

@@ -108,9 +108,13 @@ impl SummaryInputs {
 
     /// Builds the stats of a filesystem. The used bytes and inodes come from `content`, or from the whole
     /// filesystem if it is `None`.
-    fn fs_stats(&self, [bytes, inodes]: &[Availability; 2], content: Option<DirUsage>) -> FsStats {
-        let used = |left: &Availability| left.capacity.saturating_sub(left.available);
-        let content = content.unwrap_or(DirUsage { bytes: used(bytes), files: used(inodes) });
+    fn fs_stats(&self, filesystem: &[Availability; 2], content: Option<DirUsage>) -> FsStats {
+        let [bytes, inodes] = filesystem;
+        let content = content.unwrap_or(DirUsage {
+            bytes: bytes.capacity.saturating_sub(bytes.available),
+            files: inodes.capacity.saturating_sub(inodes.available),
+        });
+
         FsStats {
             time: self.at,
             available_bytes: bytes.available,
@@ -118,75 +122,86 @@ impl SummaryInputs {
             used_bytes: content.bytes,
             inodes_free: inodes.available,
             inodes: inodes.capacity,
-            inodes_used: (content.files > 0).then_some(content.files),
+            inodes_used: if content.files > 0 { Some(content.files) } else { None },
         }
     }
 
-    fn pod(&self, members: &[(&CachedContainerInfo, &ContainerStats)]) -> Option<PodSummary> {
-        let (first, _) = members.first()?;
+    /// Builds the stats of the pod that has these containers, or returns `None` if there are none.
+    fn pod(&self, containers: &[(&CachedContainerInfo, &ContainerStats)]) -> Option<PodSummary> {
+        let (first, _) = containers.first()?;
         let uid = first.pod.uid.as_str();
         let cgroup = self.pod_cgroups.get(uid);
         let api_pod = self.pods.get(uid);
+
+        // The pod's `startTime` in the API may be later than its first container's start.
         let started = api_pod.and_then(|pod| pod.summary().start_time);
-        let first_start = members.iter().map(|(info, _)| info.start).min().unwrap_or_default();
-        let processes: u64 = members.iter().map(|(_, stats)| stats.pids).sum();
-        let mut pod = PodSummary {
-            pod_ref: first.pod.clone(),
-            // The pod's `startTime` in the API may be later than its first container's start.
-            start_time: started.map_or(first_start, |started| started.min(first_start)),
-            containers: members.iter().map(|(info, stats)| self.container(info, stats)).collect(),
-            ..PodSummary::default()
-        };
-        pod.used = match cgroup.filter(|cgroup| cgroup.pod.usage.cpu_nanos > 0) {
-            Some(cgroup) => cgroup_cpu_and_memory(self.at, &cgroup.pod),
-            None => {
-                let sum = |of: fn(&ContainerStats) -> u64| members.iter().map(|(_, stats)| of(stats)).sum();
-                cpu_and_memory(self.at, sum(|stats| stats.cpu_nanos), sum(|stats| stats.memory_working_set))
+        let first_start = containers.iter().map(|(info, _)| info.start).min().unwrap_or_default();
+        let start_time = started.map_or(first_start, |started| started.min(first_start));
+
+        let used = match cgroup {
+            Some(cgroup) if cgroup.pod.usage.cpu_nanos > 0 => cgroup_cpu_and_memory(self.at, &cgroup.pod),
+            _ => {
+                let cpu_nanos = containers.iter().map(|(_, stats)| stats.cpu_nanos).sum();
+                let working_set = containers.iter().map(|(_, stats)| stats.memory_working_set).sum();
+                cpu_and_memory(self.at, cpu_nanos, working_set)
             }
         };
-        if let Some(details) = &self.disk_stats {
-            let processes = cgroup.map_or(processes, |cgroup| cgroup.pod.usage.pids);
-            pod.processes = (processes > 0).then_some(ProcessStats { process_count: processes });
-            pod.network = cgroup.and_then(|cgroup| {
-                let main = cgroup.interfaces.first()?.clone();
-                Some(NetworkStats { time: self.at, main, interfaces: cgroup.interfaces.clone() })
-            });
-            self.add_storage_stats(&mut pod, api_pod.map(CompressiblePod::get).as_deref(), details);
+
+        let mut pod = PodSummary {
+            pod_ref: first.pod.clone(),
+            start_time,
+            containers: containers.iter().map(|(info, stats)| self.container(info, stats)).collect(),
+            used,
+            ..PodSummary::default()
+        };
+        // A request for only CPU and memory gets nothing more.
+        let Some(details) = &self.disk_stats else { return Some(pod) };
+
+        let process_count: u64 = match cgroup {
+            Some(cgroup) => cgroup.pod.usage.pids,
+            None => containers.iter().map(|(_, stats)| stats.pids).sum(),
+        };
+        if process_count > 0 {
+            pod.processes = Some(ProcessStats { process_count });
         }
+        if let Some(cgroup) = cgroup
+            && let Some(main) = cgroup.interfaces.first()
+        {
+            pod.network = Some(NetworkStats {
+                time: self.at,
+                main: main.clone(),
+                interfaces: cgroup.interfaces.clone(),
+            });
+        }
+        self.add_storage_stats(&mut pod, api_pod.map(CompressiblePod::get).as_deref(), details);
         Some(pod)
     }
 
     fn container(&self, info: &CachedContainerInfo, stats: &ContainerStats) -> ContainerSummary {
+        let pod_cgroup = self.pod_cgroups.get(info.pod.uid.as_str());
+        let cgroup = pod_cgroup.and_then(|pod| pod.containers.get(&stats.id));
+
+        // The runtime's figures take precedence. The cgroup adds those that the runtime does not report.
+        let mut used = cpu_and_memory(stats.at, stats.cpu_nanos, stats.memory_working_set);
+        used.memory = Some(MemoryStats {
+            time: stats.at,
+            working_set_bytes: stats.memory_working_set,
+            rss_bytes: Some(stats.memory_rss),
+            ..cgroup.map_or_default(|cgroup| cgroup_memory_stats(self.at, &cgroup.usage))
+        });
+        if let Some(cgroup) = cgroup {
+            add_swap_and_pressure(&mut used, self.at, cgroup);
+        }
+
         let mut container = ContainerSummary {
             name: info.name.clone(),
             start_time: info.start,
-            used: cpu_and_memory(stats.at, stats.cpu_nanos, stats.memory_working_set),
+            used,
             id: stats.id.0.clone(),
             image: info.image.clone(),
-            cgroup: self
-                .pod_cgroups
-                .get(info.pod.uid.as_str())
-                .and_then(|cgroup| cgroup.cgroups.get(&stats.id))
-                .cloned(),
+            cgroup: pod_cgroup.and_then(|pod| pod.cgroups.get(&stats.id)).cloned(),
             ..ContainerSummary::default()
         };
-        let cgroup =
-            self.pod_cgroups.get(info.pod.uid.as_str()).and_then(|cgroup| cgroup.containers.get(&stats.id));
-        if let Some(memory) = &mut container.used.memory {
-            memory.rss_bytes = Some(stats.memory_rss);
-            if let Some(cgroup) = cgroup {
-                let more = cgroup_memory_stats(self.at, &cgroup.usage);
-                *memory = MemoryStats {
-                    working_set_bytes: memory.working_set_bytes,
-                    rss_bytes: memory.rss_bytes,
-                    time: memory.time,
-                    ..more
-                };
-            }
-        }
-        if let Some(cgroup) = cgroup {
-            add_swap_and_pressure(&mut container.used, self.at, cgroup);
-        }
         if let Some(details) = &self.disk_stats {
             let logs = details.pods.get(info.pod.uid.as_str()).and_then(|pod| pod.logs.get(&info.name));
             let written = DirUsage { bytes: stats.writable_layer.used_bytes, files: 0 };
@@ -196,34 +211,38 @@ impl SummaryInputs {
         container
     }
 
+    /// Adds the stats of a pod's volumes, and its ephemeral storage: the volumes that count as such, and its
+    /// containers' writable layers and logs.
     fn add_storage_stats(&self, pod: &mut PodSummary, api_pod: Option<&api::Pod>, details: &DiskStats) {
         let volume_usage =
             details.pods.get(pod.pod_ref.uid.as_str()).map_or(&[][..], |on_disk| &on_disk.volumes);
-        let spec = |name: &str| {
-            let volumes = api_pod?.spec.as_ref()?.volumes.as_ref()?;
-            volumes.iter().find(|volume| volume.name == name)
-        };
         let mut ephemeral = DirUsage::default();
+
         for VolumeDiskUsage { name, content, left } in volume_usage {
-            let volume = spec(name);
-            let claim = api_pod.zip(volume).and_then(|(api_pod, volume)| claim_name(api_pod, volume));
-            let claim =
-                claim.map(|(name, _)| PvcReference { name, namespace: pod.pod_ref.namespace.clone() });
-            pod.volume.push(VolumeSummary {
-                disk: self.fs_stats(left, Some(*content)),
-                name: name.clone(),
-                claim,
-            });
-            if volume.is_some_and(is_ephemeral_storage) {
-                ephemeral = ephemeral + *content;
+            let mut claim = None;
+            if let Some(api_pod) = api_pod
+                && let Some(volume) = find_volume(api_pod, name)
+            {
+                claim = claim_name(api_pod, volume)
+                    .map(|(name, _)| PvcReference { name, namespace: pod.pod_ref.namespace.clone() });
+                if is_ephemeral_storage(volume) {
+                    ephemeral = ephemeral + *content;
+                }
             }
+
+            let disk = self.fs_stats(left, Some(*content));
+            pod.volume.push(VolumeSummary { disk, name: name.clone(), claim });
         }
-        let disks = pod.containers.iter().flat_map(|one| [one.rootfs, one.logs]).flatten();
-        ephemeral = disks.fold(ephemeral, |sum, disk| {
-            sum + DirUsage { bytes: disk.used_bytes, files: disk.inodes_used.unwrap_or(0) }
-        });
+
+        for disk in pod.containers.iter().flat_map(|container| [container.rootfs, container.logs]).flatten() {
+            ephemeral = ephemeral + DirUsage { bytes: disk.used_bytes, files: disk.inodes_used.unwrap_or(0) };
+        }
         pod.ephemeral_storage = Some(self.fs_stats(&details.disk, Some(ephemeral)));
     }
+}
+
+fn find_volume<'a>(pod: &'a api::Pod, name: &str) -> Option<&'a api::Volume> {
+    pod.spec.as_ref()?.volumes.as_ref()?.iter().find(|volume| volume.name == name)
 }
 
 fn cpu_and_memory(time: Timestamp, cpu: u64, memory: u64) -> CpuMemoryStats {

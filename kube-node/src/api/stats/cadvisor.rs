@@ -4,109 +4,123 @@
 //! dashboards filter out, are omitted.
 
 use kube_node_host::cgroup::{BlockIoCounters, CgroupCounters, PsiData};
-use kube_shared_telemetry::prometheus::MetricType::{Counter, Gauge};
 use kube_shared_telemetry::prometheus::TextEncoder;
 
-use super::prometheus::{
-    CONTAINER, MetricDef, MetricLabels, MetricSample, labeled_containers, seconds, untimed_sample,
-    write_metrics,
-};
+use super::prometheus::{CONTAINER, Metric, MetricLabels, Sample, labeled_containers, write_metrics};
 use super::summary::{ContainerSummary, InterfaceStats, PodSummary, Summary};
 
-const DETAILS: [MetricDef<ContainerSummary>; 13] = [
-    ("container_memory_usage_bytes", Gauge, "Memory with all page cache", |c| {
-        c.used.memory.and_then(|memory| Some((memory.usage_bytes?.to_string(), Some(memory.time))))
+const DETAILS: [Metric<ContainerSummary>; 13] = [
+    Metric::gauge("container_memory_usage_bytes", "Memory with all page cache", |container| {
+        let memory = container.used.memory?;
+        Some(Sample::at(memory.usage_bytes?, memory.time))
     }),
-    ("container_memory_rss", Gauge, "Anonymous memory", |c| {
-        c.used.memory.and_then(|memory| Some((memory.rss_bytes?.to_string(), Some(memory.time))))
+    Metric::gauge("container_memory_rss", "Anonymous memory", |container| {
+        let memory = container.used.memory?;
+        Some(Sample::at(memory.rss_bytes?, memory.time))
     }),
-    ("container_memory_cache", Gauge, "Page cache", |c| cgroup_counter(c, |all| Some(all.cache))),
-    ("container_memory_swap", Gauge, "Swap in use", |c| cgroup_counter(c, |all| Some(all.swap))),
-    ("container_fs_usage_bytes", Gauge, "Bytes that the container has written", |c| {
-        c.rootfs.map(|disk| (disk.used_bytes.to_string(), Some(disk.time)))
+    Metric::gauge("container_memory_cache", "Page cache", |container| {
+        Some(Sample::untimed(counters(container)?.cache))
     }),
-    ("container_cpu_cfs_periods_total", Counter, "Elapsed CFS periods", |c| {
-        cgroup_counter(c, |all| Some(all.periods))
+    Metric::gauge("container_memory_swap", "Swap in use", |container| {
+        Some(Sample::untimed(counters(container)?.swap))
     }),
-    ("container_cpu_cfs_throttled_periods_total", Counter, "Throttled CFS periods", |c| {
-        cgroup_counter(c, |all| Some(all.throttled_periods))
+    Metric::gauge("container_fs_usage_bytes", "Bytes that the container has written", |container| {
+        container.rootfs.map(|rootfs| Sample::at(rootfs.used_bytes, rootfs.time))
     }),
-    ("container_cpu_cfs_throttled_seconds_total", Counter, "Time throttled", |c| {
-        Some((seconds(c.cgroup.as_ref()?.counters.throttled_nanos), None))
+    Metric::counter("container_cpu_cfs_periods_total", "Elapsed CFS periods", |container| {
+        Some(Sample::untimed(counters(container)?.periods))
     }),
-    ("container_spec_cpu_period", Gauge, "CFS period in microseconds", |c| {
-        cgroup_counter(c, |all| Some(all.period))
+    Metric::counter("container_cpu_cfs_throttled_periods_total", "Throttled CFS periods", |container| {
+        Some(Sample::untimed(counters(container)?.throttled_periods))
     }),
-    ("container_spec_cpu_quota", Gauge, "CFS quota in microseconds", |c| cgroup_counter(c, |all| all.quota)),
-    ("container_spec_memory_limit_bytes", Gauge, "Memory limit; 0 for none", |c| {
-        untimed_sample(c.cgroup.as_ref()?.memory_limit.unwrap_or(0))
+    Metric::counter("container_cpu_cfs_throttled_seconds_total", "Time throttled", |container| {
+        Some(Sample::seconds(counters(container)?.throttled_nanos))
     }),
-    ("container_oom_events_total", Counter, "Processes killed for lack of memory", |c| {
-        cgroup_counter(c, |all| Some(all.oom_kills))
+    Metric::gauge("container_spec_cpu_period", "CFS period in microseconds", |container| {
+        Some(Sample::untimed(counters(container)?.period))
     }),
-    ("container_last_seen", Gauge, "When the container was measured, since 1970", |c| {
-        Some((c.used.cpu?.time.as_second().to_string(), None))
+    Metric::gauge("container_spec_cpu_quota", "CFS quota in microseconds", |container| {
+        counters(container)?.quota.map(Sample::untimed)
+    }),
+    Metric::gauge("container_spec_memory_limit_bytes", "Memory limit; 0 for none", |container| {
+        Some(Sample::untimed(container.cgroup.as_ref()?.memory_limit.unwrap_or(0)))
+    }),
+    Metric::counter("container_oom_events_total", "Processes killed for lack of memory", |container| {
+        Some(Sample::untimed(counters(container)?.oom_kills))
+    }),
+    Metric::gauge("container_last_seen", "When the container was measured, since 1970", |container| {
+        Some(Sample::untimed(container.used.cpu?.time.as_second()))
     }),
 ];
 
-const PRESSURE: [MetricDef<ContainerSummary>; 6] = [
-    (
+const PRESSURE: [Metric<ContainerSummary>; 6] = [
+    Metric::counter(
         "container_pressure_cpu_stalled_seconds_total",
-        Counter,
         "Time in which all tasks waited for CPU",
-        |c| stall_time(c.used.cpu?.psi?.full),
+        |container| stall_time(container.used.cpu?.psi?.full),
     ),
-    (
+    Metric::counter(
         "container_pressure_cpu_waiting_seconds_total",
-        Counter,
         "Time in which some task waited for CPU",
-        |c| stall_time(c.used.cpu?.psi?.some),
+        |container| stall_time(container.used.cpu?.psi?.some),
     ),
-    (
+    Metric::counter(
         "container_pressure_memory_stalled_seconds_total",
-        Counter,
         "Time in which all tasks waited for memory",
-        |c| stall_time(c.used.memory?.psi?.full),
+        |container| stall_time(container.used.memory?.psi?.full),
     ),
-    (
+    Metric::counter(
         "container_pressure_memory_waiting_seconds_total",
-        Counter,
         "Time in which some task waited for memory",
-        |c| stall_time(c.used.memory?.psi?.some),
+        |container| stall_time(container.used.memory?.psi?.some),
     ),
-    ("container_pressure_io_stalled_seconds_total", Counter, "Time in which all tasks waited for I/O", |c| {
-        stall_time(c.used.io?.psi.full)
+    Metric::counter(
+        "container_pressure_io_stalled_seconds_total",
+        "Time in which all tasks waited for I/O",
+        |container| stall_time(container.used.io?.psi.full),
+    ),
+    Metric::counter(
+        "container_pressure_io_waiting_seconds_total",
+        "Time in which some task waited for I/O",
+        |container| stall_time(container.used.io?.psi.some),
+    ),
+];
+
+const BLOCK_IO: [Metric<BlockIoCounters>; 4] = [
+    Metric::counter("container_fs_reads_total", "Reads completed", |io| Some(Sample::untimed(io.reads))),
+    Metric::counter("container_fs_reads_bytes_total", "Bytes read", |io| {
+        Some(Sample::untimed(io.read_bytes))
     }),
-    ("container_pressure_io_waiting_seconds_total", Counter, "Time in which some task waited for I/O", |c| {
-        stall_time(c.used.io?.psi.some)
+    Metric::counter("container_fs_writes_total", "Writes completed", |io| Some(Sample::untimed(io.writes))),
+    Metric::counter("container_fs_writes_bytes_total", "Bytes written", |io| {
+        Some(Sample::untimed(io.written_bytes))
     }),
 ];
 
-const BLOCK_IO: [MetricDef<BlockIoCounters>; 4] = [
-    ("container_fs_reads_total", Counter, "Reads completed", |io| untimed_sample(io.reads)),
-    ("container_fs_reads_bytes_total", Counter, "Bytes read", |io| untimed_sample(io.read_bytes)),
-    ("container_fs_writes_total", Counter, "Writes completed", |io| untimed_sample(io.writes)),
-    ("container_fs_writes_bytes_total", Counter, "Bytes written", |io| untimed_sample(io.written_bytes)),
-];
-
-const NETWORK: [MetricDef<InterfaceStats>; 8] = [
-    ("container_network_receive_bytes_total", Counter, "Bytes received", |i| untimed_sample(i.rx_bytes)),
-    ("container_network_receive_errors_total", Counter, "Errors while receiving", |i| {
-        untimed_sample(i.rx_errors)
+const NETWORK: [Metric<InterfaceStats>; 8] = [
+    Metric::counter("container_network_receive_bytes_total", "Bytes received", |link| {
+        Some(Sample::untimed(link.rx_bytes))
     }),
-    ("container_network_receive_packets_total", Counter, "Packets received", |i| {
-        untimed_sample(i.packets[0])
+    Metric::counter("container_network_receive_errors_total", "Errors while receiving", |link| {
+        Some(Sample::untimed(link.rx_errors))
     }),
-    ("container_network_receive_packets_dropped_total", Counter, "Dropped while receiving", |i| {
-        untimed_sample(i.dropped[0])
+    Metric::counter("container_network_receive_packets_total", "Packets received", |link| {
+        Some(Sample::untimed(link.rx_packets))
     }),
-    ("container_network_transmit_bytes_total", Counter, "Bytes sent", |i| untimed_sample(i.tx_bytes)),
-    ("container_network_transmit_errors_total", Counter, "Errors while sending", |i| {
-        untimed_sample(i.tx_errors)
+    Metric::counter("container_network_receive_packets_dropped_total", "Dropped while receiving", |link| {
+        Some(Sample::untimed(link.rx_dropped))
     }),
-    ("container_network_transmit_packets_total", Counter, "Packets sent", |i| untimed_sample(i.packets[1])),
-    ("container_network_transmit_packets_dropped_total", Counter, "Dropped while sending", |i| {
-        untimed_sample(i.dropped[1])
+    Metric::counter("container_network_transmit_bytes_total", "Bytes sent", |link| {
+        Some(Sample::untimed(link.tx_bytes))
+    }),
+    Metric::counter("container_network_transmit_errors_total", "Errors while sending", |link| {
+        Some(Sample::untimed(link.tx_errors))
+    }),
+    Metric::counter("container_network_transmit_packets_total", "Packets sent", |link| {
+        Some(Sample::untimed(link.tx_packets))
+    }),
+    Metric::counter("container_network_transmit_packets_dropped_total", "Dropped while sending", |link| {
+        Some(Sample::untimed(link.tx_dropped))
     }),
 ];
 
@@ -116,28 +130,35 @@ pub(crate) fn cadvisor_metrics(text: &mut TextEncoder, summary: &Summary) {
     write_metrics(text, &CONTAINER, &containers);
     write_metrics(text, &DETAILS, &containers);
     write_metrics(text, &PRESSURE, &containers);
-    let devices = containers.iter().flat_map(|(labels, container)| {
-        let io = container.cgroup.iter().flat_map(|cgroup| &cgroup.counters.io);
-        io.map(move |(device, io)| ([&labels[..], &[("device", device.as_str())]].concat(), io))
-    });
-    write_metrics(text, &BLOCK_IO, &devices.collect::<Vec<_>>());
-    write_metrics(text, &NETWORK, &summary.pods.iter().flat_map(interfaces).collect::<Vec<_>>());
+
+    let mut devices = Vec::new();
+    for (labels, container) in &containers {
+        let Some(counters) = counters(container) else { continue };
+        for (device, io) in &counters.io {
+            let labels = [labels.as_slice(), &[("device", device.as_str())]].concat();
+            devices.push((labels, io));
+        }
+    }
+    write_metrics(text, &BLOCK_IO, &devices);
+
+    let links: Vec<_> = summary.pods.iter().flat_map(interfaces).collect();
+    write_metrics(text, &NETWORK, &links);
 }
 
-fn cgroup_counter(
-    container: &ContainerSummary,
-    select: fn(&CgroupCounters) -> Option<u64>,
-) -> Option<MetricSample> {
-    untimed_sample(select(&container.cgroup.as_ref()?.counters)?)
+fn counters(container: &ContainerSummary) -> Option<&CgroupCounters> {
+    container.cgroup.as_ref().map(|cgroup| &cgroup.counters)
 }
 
-fn stall_time(stalls: PsiData) -> Option<MetricSample> {
-    Some((seconds(stalls.total.checked_mul(1000)?), None))
+fn stall_time(stalls: PsiData) -> Option<Sample> {
+    // The kernel counts stall time in microseconds.
+    stalls.total.checked_mul(1000).map(Sample::seconds)
 }
 
 fn identity_labels(container: &ContainerSummary) -> MetricLabels<'_> {
     let mut labels = vec![("name", container.id.as_str()), ("image", &container.image)];
-    labels.extend(container.cgroup.as_ref().map(|cgroup| ("id", cgroup.path.as_str())));
+    if let Some(cgroup) = &container.cgroup {
+        labels.push(("id", cgroup.path.as_str()));
+    }
     labels
 }
 

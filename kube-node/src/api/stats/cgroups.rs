@@ -68,37 +68,33 @@ pub(super) fn all_pods_usage(hierarchies: &CgroupHierarchies, cgroup: &str) -> O
 
 fn read_pod(hierarchies: &CgroupHierarchies, pod: &PodCgroupQuery, cgroup: &str) -> PodCgroupStats {
     let names = hierarchies.children(cgroup);
-    // A container's cgroup is named after its ID. With the systemd driver, the ID is part of a longer name.
-    let container_cgroup =
-        |id: &ContainerId| Some(format!("{cgroup}/{}", names.iter().find(|name| name.contains(&id.0))?));
-    let existing: Vec<(&ContainerId, String)> =
-        pod.containers.iter().filter_map(|id| Some((id, container_cgroup(id)?))).collect();
-    // All processes of a pod share one network namespace, so `/proc/PID/net/dev` of any of them will do.
-    let process = || existing.iter().find_map(|(_, cgroup)| hierarchies.procs(cgroup).into_iter().next());
-    let devices = pod
-        .own_network
-        .then(process)
-        .flatten()
-        .and_then(|pid| std::fs::read_to_string(format!("/proc/{}/net/dev", pid.as_raw_pid())).ok());
-    let mut interfaces = procfs::parse_net_dev(&devices.unwrap_or_default());
-    interfaces.retain(|interface| interface.name != "lo");
-    PodCgroupStats {
-        pod: CgroupSample::read(hierarchies, cgroup),
-        containers: existing
-            .iter()
-            .map(|(id, cgroup)| (ContainerId::clone(id), CgroupSample::read(hierarchies, cgroup)))
-            .collect(),
-        cgroups: existing
-            .iter()
-            .filter_map(|(id, cgroup)| {
-                Some((
-                    ContainerId::clone(id),
-                    read_counters(hierarchies, cgroup, pod.default_device.as_ref()?),
-                ))
-            })
-            .collect(),
-        interfaces,
+    let mut containers = Vec::new();
+    for id in &pod.containers {
+        // A container's cgroup is named after its ID. With the systemd driver, the ID is part of a longer name.
+        if let Some(name) = names.iter().find(|name| name.contains(&id.0)) {
+            containers.push((id, format!("{cgroup}/{name}")));
+        }
     }
+
+    let mut stats = PodCgroupStats { pod: CgroupSample::read(hierarchies, cgroup), ..Default::default() };
+
+    // All processes of a pod share one network namespace, so `/proc/PID/net/dev` of any of them will do.
+    if pod.own_network
+        && let Some(pid) =
+            containers.iter().find_map(|(_, cgroup)| hierarchies.procs(cgroup).into_iter().next())
+        && let Ok(net_dev) = std::fs::read_to_string(format!("/proc/{}/net/dev", pid.as_raw_pid()))
+    {
+        stats.interfaces = procfs::parse_net_dev(&net_dev);
+        stats.interfaces.retain(|interface| interface.name != "lo");
+    }
+
+    for (id, cgroup) in containers {
+        stats.containers.insert(id.clone(), CgroupSample::read(hierarchies, &cgroup));
+        if let Some(device) = &pod.default_device {
+            stats.cgroups.insert(id.clone(), read_counters(hierarchies, &cgroup, device));
+        }
+    }
+    stats
 }
 
 fn read_counters(hierarchies: &CgroupHierarchies, cgroup: &str, disk: &str) -> ContainerCgroupStats {

@@ -38,8 +38,15 @@ pub(crate) struct StatsCollector {
     since: Timestamp,
     /// The kubelet's configuration and pods, if the collector belongs to a kubelet.
     kubelet: Option<(Arc<Config>, PodTable)>,
-    caches: Mutex<(ContainerInfoCache, CpuRateTracker)>,
+    caches: Mutex<Caches>,
     disks: Mutex<DiskUsageCache>,
+}
+
+/// The state that every collection updates.
+#[derive(Default)]
+struct Caches {
+    containers: ContainerInfoCache,
+    cpu_rates: CpuRateTracker,
 }
 
 /// The stats read from this machine's `/proc` and cgroups.
@@ -81,21 +88,25 @@ impl StatsCollector {
                 self.runtime.stats(&all_containers, StatsScope::CpuAndMemory).await?
             }
         };
+
         let mut caches = self.caches.lock().await;
-        let members = caches.0.identify(&*self.runtime, stats).await?;
+        let containers = caches.containers.identify(&*self.runtime, stats).await?;
+
+        // A runtime reports node stats if the node is not this machine, whose own stats then do not apply.
         let runtime_node_stats = self.runtime.node_stats().await?;
         let host = match runtime_node_stats {
-            None => self.read_host_stats(&members, scope).await?,
+            None => self.read_host_stats(&containers, scope).await?,
             Some(_) => HostStats::default(),
         };
-        let pods = self.kubelet.as_ref().map(|(_, table)| table.matching(|_| true)).unwrap_or_default();
+
+        let pods = self.kubelet.as_ref().map_or_default(|(_, table)| table.matching(|_| true));
         let inputs = SummaryInputs {
             at: self.clock.now(),
             since: self.since,
-            node: self.kubelet.as_ref().map(|(config, _)| config.node_name.clone()).unwrap_or_default(),
+            node: self.kubelet.as_ref().map_or_default(|(config, _)| config.node_name.clone()),
             runtime_node_stats,
             proc_files: host.proc_files,
-            containers: members,
+            containers,
             pods: pods
                 .into_iter()
                 .map(|pod| (PodUid::from(pod.summary().pod_ref.uid.as_str()), pod))
@@ -105,7 +116,7 @@ impl StatsCollector {
             disk_stats: details,
         };
         let mut summary = inputs.summary();
-        caches.1.fill(&mut summary);
+        caches.cpu_rates.fill(&mut summary);
         Ok(summary)
     }
 
@@ -136,43 +147,55 @@ impl StatsCollector {
     /// Reads the host's stats, and the cgroup stats of the pods that own the given containers.
     async fn read_host_stats(
         &self,
-        members: &[(CachedContainerInfo, ContainerStats)],
+        containers: &[(CachedContainerInfo, ContainerStats)],
         scope: SummaryScope,
     ) -> Result<HostStats> {
-        let below_root = |group: &str| {
-            self.kubelet.as_ref().map_or_else(|| group.to_owned(), |(config, _)| config.cgroup_path(group))
+        let (all_pods, mut queries) = match &self.kubelet {
+            Some((config, table)) => {
+                (config.cgroup_path(KUBEPODS), cgroup_queries(config, table, containers))
+            }
+            None => (KUBEPODS.to_owned(), Vec::new()),
         };
-        let all_pods = below_root(KUBEPODS);
-        let mut queries: HashMap<&str, PodCgroupQuery> = HashMap::new();
-        for (info, stats) in members {
-            let Some(pod) = self.kubelet.as_ref().and_then(|(_, table)| table.get(&info.pod.uid)) else {
-                continue;
-            };
-            let query = queries.entry(&info.pod.uid).or_insert_with(|| PodCgroupQuery {
-                uid: PodUid::of(&pod),
-                cgroup: below_root(&cgroup_parent(&pod)),
-                containers: Vec::new(),
-                own_network: !host_network(&pod),
-                default_device: None,
-            });
-            query.containers.push(stats.id.clone());
-        }
-        let mut queries: Vec<PodCgroupQuery> = queries.into_values().collect();
-        let root = self
-            .kubelet
-            .as_ref()
-            .filter(|_| scope == SummaryScope::All)
-            .map(|(config, _)| config.root_dir.clone());
-        let read = move || {
-            let disk = root.as_deref().map(cgroups::device_of);
-            queries.iter_mut().for_each(|pod| pod.default_device.clone_from(&disk));
+        // Only a query with a default device reads the detailed counters, which CPU and memory do not need.
+        let root_dir = match &self.kubelet {
+            Some((config, _)) if scope == SummaryScope::All => Some(config.root_dir.clone()),
+            _ => None,
+        };
+
+        let task = tokio::task::spawn_blocking(move || {
+            let device = root_dir.as_deref().map(cgroups::device_of);
+            for query in &mut queries {
+                query.default_device.clone_from(&device);
+            }
+
             let hierarchies = CgroupHierarchies::detect().unwrap_or_default();
             HostStats {
                 proc_files: procfs::ProcFiles::read(),
                 pod_cgroups: cgroups::read_pods(&hierarchies, queries),
                 all_pods: cgroups::all_pods_usage(&hierarchies, &all_pods),
             }
-        };
-        tokio::task::spawn_blocking(read).await.map_err(|error| Error::Failed(error.to_string()))
+        });
+        task.await.map_err(|error| Error::Failed(error.to_string()))
     }
+}
+
+/// Groups containers into one query for each pod. Containers of pods that the kubelet does not have are left out.
+fn cgroup_queries(
+    config: &Config,
+    table: &PodTable,
+    containers: &[(CachedContainerInfo, ContainerStats)],
+) -> Vec<PodCgroupQuery> {
+    let mut queries: HashMap<&str, PodCgroupQuery> = HashMap::new();
+    for (info, stats) in containers {
+        let Some(pod) = table.get(&info.pod.uid) else { continue };
+        let query = queries.entry(&info.pod.uid).or_insert_with(|| PodCgroupQuery {
+            uid: PodUid::of(&pod),
+            cgroup: config.cgroup_path(&cgroup_parent(&pod)),
+            containers: Vec::new(),
+            own_network: !host_network(&pod),
+            default_device: None,
+        });
+        query.containers.push(stats.id.clone());
+    }
+    queries.into_values().collect()
 }

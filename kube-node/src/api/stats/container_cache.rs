@@ -59,9 +59,17 @@ impl ContainerInfoCache {
                 .map(|status| (status.id.clone(), CachedContainerInfo::from_status(status)))
                 .collect();
             // Remember containers that exited after they were measured, so that they do not trigger another list.
-            stats.iter().for_each(|stats| _ = self.0.entry(stats.id.clone()).or_default());
+            for entry in &stats {
+                self.0.entry(entry.id.clone()).or_default();
+            }
         }
-        let with_identity = |stats: ContainerStats| Some((self.0.get(&stats.id)?.clone()?, stats));
-        Ok(stats.into_iter().filter_map(with_identity).collect())
+
+        let mut identified = Vec::with_capacity(stats.len());
+        for entry in stats {
+            if let Some(Some(info)) = self.0.get(&entry.id) {
+                identified.push((info.clone(), entry));
+            }
+        }
+        Ok(identified)
     }
 }

@@ -74,13 +74,14 @@ impl DiskUsageCache {
 
     /// Starts a measurement for the pods whose cache entry is stale or missing, if there are any.
     fn start_measurement(&mut self, config: &Arc<Config>, pods: Vec<PodRef>, now: Timestamp) {
-        let is_stale = |pod: &PodRef| {
+        let mut stale = pods;
+        stale.retain(|pod| {
             self.cached.get(pod.uid.as_str()).is_none_or(|last| now.duration_since(last.at) >= CACHE_TTL)
-        };
-        let stale: Vec<PodRef> = pods.into_iter().filter(is_stale).collect();
+        });
         if stale.is_empty() {
             return;
         }
+
         for pod in &stale {
             // Refresh the cache entry's timestamp before measuring, so that a failed measurement is not
             // retried immediately.
@@ -102,7 +103,9 @@ impl DiskUsageCache {
         self.in_progress = None;
         match done.unwrap_or_else(|error| Err(Error::Failed(error.to_string()))) {
             Ok(counted) => self.cached.extend(counted),
-            Err(error) => tracing::warn!(%error, "failed to get volume usage"),
+            Err(error) => {
+                tracing::warn!(%error, "failed to get volume usage; reporting the last known values")
+            }
         }
     }
 }
@@ -126,32 +129,47 @@ async fn measure_pods(
     .await
 }
 
-fn from_driver_stats((name, stats): (String, VolumeStats)) -> VolumeDiskUsage {
-    let left = |all: u64, used| Availability { capacity: all, available: all.saturating_sub(used) };
-    let left = [left(stats.capacity_bytes, stats.used_bytes), left(stats.inodes, stats.inodes_used)];
-    VolumeDiskUsage { name, content: DirUsage { bytes: stats.used_bytes, files: stats.inodes_used }, left }
+fn from_driver_stats(name: String, stats: &VolumeStats) -> VolumeDiskUsage {
+    let bytes = Availability {
+        capacity: stats.capacity_bytes,
+        available: stats.capacity_bytes.saturating_sub(stats.used_bytes),
+    };
+    let inodes =
+        Availability { capacity: stats.inodes, available: stats.inodes.saturating_sub(stats.inodes_used) };
+    let content = DirUsage { bytes: stats.used_bytes, files: stats.inodes_used };
+    VolumeDiskUsage { name, content, left: [bytes, inodes] }
 }
 
+/// Measures a pod's logs and volumes. A directory that cannot be read is left out, since the pod may be starting
+/// or being removed meanwhile.
 fn measure_pod(
     config: &Config,
     pod: PodRef,
     driver_stats: Vec<(String, VolumeStats)>,
     at: Timestamp,
 ) -> (PodUid, Arc<PodDiskUsage>) {
-    let logs = std::fs::read_dir(log_dir(&config.log_dir, &pod)).into_iter().flatten().flatten();
-    let logs =
-        logs.filter_map(|log| Some((log.file_name().into_string().ok()?, measure_dir(&log.path()).ok()?)));
-    let volumes = measured_volume_paths(&PodDirs::new(&config.root_dir, &pod.uid)).into_iter().filter_map(
-        |(name, path)| {
-            Some(VolumeDiskUsage { name, content: measure_dir(&path).ok()?, left: disk_availability(&path) })
-        },
-    );
-    let found = PodDiskUsage {
-        at,
-        logs: logs.collect(),
-        volumes: volumes.chain(driver_stats.into_iter().map(from_driver_stats)).collect(),
-    };
-    (PodUid::from(pod.uid), Arc::new(found))
+    let mut usage = PodDiskUsage { at, ..PodDiskUsage::default() };
+
+    if let Ok(entries) = std::fs::read_dir(log_dir(&config.log_dir, &pod)) {
+        for entry in entries.flatten() {
+            if let Ok(container) = entry.file_name().into_string()
+                && let Ok(content) = measure_dir(&entry.path())
+            {
+                usage.logs.insert(container, content);
+            }
+        }
+    }
+
+    for (name, path) in measured_volume_paths(&PodDirs::new(&config.root_dir, &pod.uid)) {
+        if let Ok(content) = measure_dir(&path) {
+            usage.volumes.push(VolumeDiskUsage { name, content, left: disk_availability(&path) });
+        }
+    }
+    for (name, stats) in driver_stats {
+        usage.volumes.push(from_driver_stats(name, &stats));
+    }
+
+    (PodUid::from(pod.uid), Arc::new(usage))
 }
 
 /// Returns the capacity and free space of the filesystem that holds the kubelet's root directory.

@@ -104,25 +104,24 @@ impl ProcFiles {
 
     /// Returns the stats of the external interfaces. The main interface is the one with the default route.
     pub(super) fn network(&self, at: Timestamp) -> Option<NetworkStats> {
-        let interfaces = parse_net_dev(&self.net_dev);
-        let is_external = |interface: &InterfaceStats| {
-            !INTERNAL_INTERFACES.iter().any(|prefix| interface.name.starts_with(prefix))
-        };
-        let interfaces: Vec<InterfaceStats> = interfaces.into_iter().filter(is_external).collect();
-        let mut routes =
-            self.net_route.lines().map(|line| line.split_whitespace().take(2).collect::<Vec<_>>());
-        let default = routes.find_map(|route| match route[..] {
-            [name, "00000000"] => Some(name),
-            _ => None,
-        });
+        let mut interfaces = parse_net_dev(&self.net_dev);
+        interfaces
+            .retain(|interface| !INTERNAL_INTERFACES.iter().any(|prefix| interface.name.starts_with(prefix)));
+
+        let default = default_route_interface(&self.net_route);
         let main = interfaces.iter().find(|interface| Some(interface.name.as_str()) == default);
         let main = main.or(interfaces.first())?.clone();
         Some(NetworkStats { time: at, main, interfaces })
     }
 
     pub(super) fn rlimit(&self, at: Timestamp) -> Option<RlimitStats> {
-        let running = self.loadavg.split_whitespace().nth(3)?.split_once('/')?.1.parse().ok()?;
-        Some(RlimitStats { time: at, maxpid: self.pid_max.trim().parse().ok()?, curproc: running })
+        // The fourth column of `/proc/loadavg` counts tasks, as `RUNNABLE/TOTAL`.
+        let (_runnable, total) = self.loadavg.split_whitespace().nth(3)?.split_once('/')?;
+        Some(RlimitStats {
+            time: at,
+            maxpid: self.pid_max.trim().parse().ok()?,
+            curproc: total.parse().ok()?,
+        })
     }
 }
 
@@ -134,40 +133,43 @@ fn field_value(text: &str, name: &str) -> Option<u64> {
 
 /// Parses interface counters in the format of `/proc/net/dev`.
 pub(super) fn parse_net_dev(text: &str) -> Vec<InterfaceStats> {
-    let interface = |line: &str| {
-        let (name, counts) = line.split_once(':')?;
-        let counts: Vec<u64> = counts.split_whitespace().map_while(|n| n.parse().ok()).collect();
-        let [
-            rx_bytes,
-            received,
-            rx_errors,
-            rx_dropped,
-            _,
-            _,
-            _,
-            _,
-            tx_bytes,
-            sent,
-            tx_errors,
-            tx_dropped,
-            ..,
-        ] = counts[..]
-        else {
-            return None;
-        };
-        let packets = [received, sent];
-        let dropped = [rx_dropped, tx_dropped];
-        Some(InterfaceStats {
-            name: name.trim().to_owned(),
-            rx_bytes,
-            rx_errors,
-            tx_bytes,
-            tx_errors,
-            packets,
-            dropped,
-        })
-    };
-    text.lines().filter_map(interface).collect()
+    text.lines().filter_map(parse_interface).collect()
+}
+
+/// Parses a line of `/proc/net/dev`. Returns `None` for the header lines.
+fn parse_interface(line: &str) -> Option<InterfaceStats> {
+    const RECEIVE_COLUMNS: usize = 8;
+
+    let (name, columns) = line.split_once(':')?;
+    let columns: Vec<u64> = columns.split_whitespace().map_while(|column| column.parse().ok()).collect();
+    let (receive, transmit) = columns.split_at_checked(RECEIVE_COLUMNS)?;
+    let &[rx_bytes, rx_packets, rx_errors, rx_dropped] = receive.first_chunk::<4>()?;
+    let &[tx_bytes, tx_packets, tx_errors, tx_dropped] = transmit.first_chunk::<4>()?;
+
+    Some(InterfaceStats {
+        name: name.trim().to_owned(),
+        rx_bytes,
+        rx_errors,
+        tx_bytes,
+        tx_errors,
+        rx_packets,
+        rx_dropped,
+        tx_packets,
+        tx_dropped,
+    })
+}
+
+/// Returns the interface of the default route in the text of `/proc/net/route`.
+fn default_route_interface(routes: &str) -> Option<&str> {
+    for route in routes.lines() {
+        let mut columns = route.split_whitespace();
+        let interface = columns.next();
+        let destination = columns.next();
+        if destination == Some("00000000") {
+            return interface;
+        }
+    }
+    None
 }
 
 #[cfg(test)]
@@ -212,8 +214,10 @@ Inter-|   Receive                                                |  Transmit
             rx_errors: 3,
             tx_bytes: 200,
             tx_errors: 5,
-            packets: [2, 4],
-            dropped: [6, 7],
+            rx_packets: 2,
+            tx_packets: 4,
+            rx_dropped: 6,
+            tx_dropped: 7,
         };
         assert_eq!((network.main, network.interfaces.len()), (expected, 2));
         let processes = files.rlimit(at).unwrap();

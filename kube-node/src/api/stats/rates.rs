@@ -28,44 +28,55 @@ impl CpuRateTracker {
     /// Fills in `usageNanoCores` in a summary. Pods and containers start with zero CPU time, so their first
     /// rate is the average since they started.
     pub(super) fn fill(&mut self, summary: &mut Summary) {
-        let mut previous = std::mem::take(&mut self.0);
-        let mut fill = |key: &str, start: Option<Timestamp>, used: &mut CpuMemoryStats| {
-            let Some(cpu) = &mut used.cpu else { return };
-            let sample = CpuSample::advance(previous.remove(key), start, cpu);
-            cpu.usage_nano_cores = sample.rate;
-            self.0.insert(key.to_owned(), sample);
-        };
-        fill("", None, &mut summary.node.used);
+        // Starting from an empty map forgets the pods and containers that are gone.
+        let mut previous = std::mem::take(self);
+
+        self.fill_one(&mut previous, "", None, &mut summary.node.used);
         for system in &mut summary.node.system_containers {
-            fill(&system.name, None, &mut system.used);
+            self.fill_one(&mut previous, &system.name, None, &mut system.used);
         }
         for pod in &mut summary.pods {
-            fill(&pod.pod_ref.uid, Some(pod.start_time), &mut pod.used);
+            self.fill_one(&mut previous, &pod.pod_ref.uid, Some(pod.start_time), &mut pod.used);
             for container in &mut pod.containers {
-                fill(&container.id, Some(container.start_time), &mut container.used);
+                self.fill_one(&mut previous, &container.id, Some(container.start_time), &mut container.used);
             }
         }
+    }
+
+    /// Fills in one rate, and carries its sample over from `previous`.
+    fn fill_one(
+        &mut self,
+        previous: &mut Self,
+        key: &str,
+        start: Option<Timestamp>,
+        used: &mut CpuMemoryStats,
+    ) {
+        let Some(cpu) = &mut used.cpu else { return };
+        let sample = CpuSample::advance(previous.0.remove(key), start, cpu);
+        cpu.usage_nano_cores = sample.rate;
+        self.0.insert(key.to_owned(), sample);
     }
 }
 
 impl CpuSample {
+    /// Returns the sample to keep after the measurement `cpu`. `start` is when the counter was zero, if known.
     fn advance(previous: Option<Self>, start: Option<Timestamp>, cpu: &CpuStats) -> Self {
         let at = cpu.time;
         let nanos = cpu.usage_core_nano_seconds;
-        let first = || match start {
-            Some(start) if start < at => Self { at: start, nanos: 0, rate: None },
+        let sample = match (previous, start) {
+            // A concurrent collection already stored a newer sample.
+            (Some(newer), _) if newer.at > at && newer.nanos >= nanos => return newer,
+            (Some(older), _) if older.at <= at && older.nanos <= nanos => older,
+            // A counter that went backwards has been reset, so it starts over like a new one.
+            (_, Some(start)) if start < at => Self { at: start, nanos: 0, rate: None },
             _ => Self { at, nanos, rate: None },
         };
-        // A concurrent collection already stored a newer sample.
-        if let Some(newer) = previous.filter(|sample| sample.at > at && sample.nanos >= nanos) {
-            return newer;
-        }
-        // A counter that went backwards has been reset, so start over.
-        let sample = previous.filter(|sample| sample.nanos <= nanos && sample.at <= at).unwrap_or_else(first);
+
         let elapsed = at.duration_since(sample.at);
         if elapsed < MIN_WINDOW || (elapsed < WINDOW && sample.rate.is_some()) {
             return sample;
         }
+
         let rate =
             u128::from(nanos - sample.nanos) * 1_000_000_000 / elapsed.as_nanos().unsigned_abs().max(1);
         let rate = Some(u64::try_from(rate).unwrap_or(u64::MAX));

@@ -210,11 +210,16 @@ pub(crate) struct InterfaceStats {
     pub(crate) rx_errors: u64,
     pub(crate) tx_bytes: u64,
     pub(crate) tx_errors: u64,
-    /// The numbers of packets received and transmitted.
+
+    // The packet counters are served only as cAdvisor metrics.
     #[serde(skip)]
-    pub(crate) packets: [u64; 2],
+    pub(crate) rx_packets: u64,
     #[serde(skip)]
-    pub(crate) dropped: [u64; 2],
+    pub(crate) rx_dropped: u64,
+    #[serde(skip)]
+    pub(crate) tx_packets: u64,
+    #[serde(skip)]
+    pub(crate) tx_dropped: u64,
 }
 
 /// The node's PID limit and current number of processes.

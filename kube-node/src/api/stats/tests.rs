@@ -215,8 +215,10 @@ fn cadvisor_metrics_include_throttling_block_io_and_packets() {
     .into();
     let interfaces = vec![InterfaceStats {
         name: "eth0".into(),
-        packets: [9, 10],
-        dropped: [11, 12],
+        rx_packets: 9,
+        tx_packets: 10,
+        rx_dropped: 11,
+        tx_dropped: 12,
         ..InterfaceStats::default()
     }];
     let groups =
