@@ -71,11 +71,13 @@ where
     log.install();
     host::raise_open_files();
     reach::proxy::install();
-    let shutdown = CancellationToken::new();
+
     let runtime = match runtime.enable_all().on_thread_park(allocator::collect_if_due).build() {
         Ok(runtime) => runtime,
         Err(error) => return failed(&error.into()),
     };
+
+    let shutdown = CancellationToken::new();
     let result = runtime.block_on(async {
         // A single-threaded program may be about to enter namespaces, which an earlier thread would stay out of.
         if Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
@@ -97,10 +99,13 @@ where
 
 fn failed(error: &Failure) -> ExitCode {
     let cause = reach::explained(&**error);
-    match LogFlags::active().is_some_and(LogFlags::is_json) && tracing::enabled!(tracing::Level::ERROR) {
-        true => tracing::error!("{cause}"),
-        false => stdio::eprint_line(format!("error: {cause}")),
+    // A plain line would break a JSON log, but the error must also appear if the log filters it out.
+    if LogFlags::active().is_some_and(LogFlags::is_json) && tracing::enabled!(tracing::Level::ERROR) {
+        tracing::error!("{cause}");
+    } else {
+        stdio::eprint_line(format!("error: {cause}"));
     }
+
     error.downcast_ref::<ExitError>().map_or(ExitCode::FAILURE, |error| error.status.into())
 }
 
@@ -164,20 +169,24 @@ where
     let Some(config) = config else { return role(shutdown).await };
     let identity = format!("{}_{}", host::host_name(), uuid::Uuid::new_v4());
     let config = ElectionConfig { identity, ..config };
-    let mut result = Ok(());
-    let (event_client, event_config) = (client.clone(), config.clone());
-    let lead = |token: CancellationToken| async {
-        tokio::spawn(record_election(event_client, event_config, token.clone()));
-        result = role(token).await;
-    };
-    let lost = leader::run(client, config, shutdown.clone(), lead).await.map_err(kube_ctrl::Error::from)?;
 
-    match result {
-        Ok(()) if !shutdown.is_cancelled() => Err(match lost {
-            LeadershipEnd::Lost => "leader election lost: the Lease could not be renewed in time".into(),
-            _ => "the leader's work has ended unexpectedly".into(),
-        }),
-        result => result,
+    let mut result = Ok(());
+    let event_client = client.clone();
+    let event_config = config.clone();
+    let election = leader::run(client, config, shutdown.clone(), |term: CancellationToken| async {
+        tokio::spawn(record_election(event_client, event_config, term.clone()));
+        result = role(term).await;
+    });
+    let end = election.await.map_err(kube_ctrl::Error::from)?;
+    result?;
+
+    // Only a shutdown is a regular end of the term.
+    if shutdown.is_cancelled() {
+        return Ok(());
+    }
+    match end {
+        LeadershipEnd::Lost => Err("leader election lost: the Lease could not be renewed in time".into()),
+        _ => Err("the leader's work has ended unexpectedly".into()),
     }
 }
 

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::network::client;
-use crate::network::health::{TEXT, plain};
+use crate::network::health::{TextResponse, plain};
 use crate::node::node_role::{bind, wildcard_address};
 use crate::output::stdio;
 use crate::roles;
@@ -56,7 +56,7 @@ async fn serve(flags: KubeDnsFlags, shutdown: CancellationToken) -> Result<(), F
     let ready = server.ready();
     let probes = plain::serve(wildcard_address(READY_PORT), move |_| {
         let status = if *ready.borrow() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-        plain::respond((status, TEXT, ""))
+        TextResponse::plain(status, "").into_http()
     });
 
     let address = wildcard_address(DNS_PORT);

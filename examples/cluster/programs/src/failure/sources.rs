@@ -11,19 +11,31 @@ use super::{ErrorKind, Refusal, UnreachableError};
 
 /// Returns the kind of `error` itself, without looking at its sources.
 pub(super) fn own_kind(error: &(dyn Error + 'static)) -> Option<ErrorKind> {
-    let classified = error.downcast_ref().map(super::Error::kind);
-
-    classified
-        .or_else(|| error.downcast_ref().map(refusal_kind))
-        .or_else(|| error.is::<UnreachableError>().then_some(ErrorKind::Unreachable))
-        .or_else(|| io_kind(error.downcast_ref()?))
-        .or_else(|| store_kind(error.downcast_ref()?))
-        .or_else(|| pki_kind(error.downcast_ref()?))
-        .or_else(|| client_kind(error.downcast_ref()?))
-        .or_else(|| node_kind(error.downcast_ref()?))
-        .or_else(|| proxy_kind(error.downcast_ref()?))
-        .or_else(|| is_rejected_config(error).then_some(ErrorKind::InvalidConfig))
-        .or_else(|| cluster_kind(error.downcast_ref()?))
+    if let Some(classified) = error.downcast_ref::<super::Error>() {
+        Some(classified.kind())
+    } else if let Some(refusal) = error.downcast_ref::<Refusal>() {
+        Some(refusal_kind(refusal))
+    } else if error.is::<UnreachableError>() {
+        Some(ErrorKind::Unreachable)
+    } else if let Some(error) = error.downcast_ref::<io::Error>() {
+        io_kind(error)
+    } else if let Some(error) = error.downcast_ref::<kube_store::Error>() {
+        store_kind(error)
+    } else if let Some(error) = error.downcast_ref::<PkiError>() {
+        pki_kind(error)
+    } else if let Some(error) = error.downcast_ref::<kube::Error>() {
+        client_kind(error)
+    } else if let Some(error) = error.downcast_ref::<kube_node::Error>() {
+        node_kind(error)
+    } else if let Some(error) = error.downcast_ref::<kube_netproxy::Error>() {
+        proxy_kind(error)
+    } else if let Some(error) = error.downcast_ref::<kube_cluster_compose::Error>() {
+        cluster_kind(error)
+    } else if is_rejected_config(error) {
+        Some(ErrorKind::InvalidConfig)
+    } else {
+        None
+    }
 }
 
 fn refusal_kind(refusal: &Refusal) -> ErrorKind {

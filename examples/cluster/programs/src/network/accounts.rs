@@ -34,11 +34,17 @@ impl std::fmt::Debug for ServiceAccountClients {
     }
 }
 
-/// A ServiceAccount, with its cached token and the time at which to refresh it.
+/// Authenticates requests as one ServiceAccount.
 struct ServiceAccountAuth {
     clients: ServiceAccountClients,
     name: String,
-    token: Mutex<Option<(HeaderValue, Instant)>>,
+    token: Mutex<Option<CachedToken>>,
+}
+
+struct CachedToken {
+    /// The value of the `Authorization` header.
+    header: HeaderValue,
+    refresh_at: Instant,
 }
 
 impl ServiceAccountClients {
@@ -71,23 +77,28 @@ impl ServiceAccountAuth {
 
     async fn token(&self) -> kube::Result<HeaderValue> {
         let mut cached = self.token.lock().await;
-        if let Some((token, _)) = cached.as_ref().filter(|(_, until)| Instant::now() < *until) {
-            return Ok(token.clone());
+        if let Some(token) = &*cached
+            && Instant::now() < token.refresh_at
+        {
+            return Ok(token.header.clone());
         }
-        let status = self.request_token().await?.status;
-        let status = status
-            .ok_or_else(|| kube::Error::Service("the API server returned no service account token".into()))?;
-        let remaining = Option::<&Time>::from(&status.expiration_timestamp)
-            .map(|end| end.0)
-            .unwrap_or_default()
-            .duration_since(jiff::Timestamp::now());
-        let remaining = Duration::try_from(remaining).unwrap_or_default().max(MIN_TOKEN_LIFETIME);
-        let mut token = HeaderValue::from_str(&format!("Bearer {}", status.token.value()))
+
+        // The lock stays held, so that concurrent requests share one new token.
+        let Some(status) = self.request_token().await?.status else {
+            return Err(kube::Error::Service("the API server returned no service account token".into()));
+        };
+        let expires_at = Option::<&Time>::from(&status.expiration_timestamp).map_or_default(|time| time.0);
+        let remaining = expires_at.duration_since(jiff::Timestamp::now());
+        let lifetime = Duration::try_from(remaining).unwrap_or_default().max(MIN_TOKEN_LIFETIME);
+
+        let mut header = HeaderValue::from_str(&format!("Bearer {}", status.token.value()))
             .map_err(|error| kube::Error::Service(error.into()))?;
-        token.set_sensitive(true);
+        header.set_sensitive(true);
+
         // Refresh the token at 80% of its lifetime, while it is still valid.
-        *cached = Some((token.clone(), Instant::now() + remaining.mul_f64(0.8)));
-        Ok(token)
+        let refresh_at = Instant::now() + lifetime.mul_f64(0.8);
+        *cached = Some(CachedToken { header: header.clone(), refresh_at });
+        Ok(header)
     }
 
     async fn request_token(&self) -> kube::Result<TokenRequest> {
@@ -102,11 +113,15 @@ impl ServiceAccountAuth {
             Err(kube::Error::Api(status)) if status.code == 404 => {}
             response => return response,
         }
+
+        tracing::debug!(name = %self.name, "creating a missing ServiceAccount");
         let metadata = ObjectMeta { name: Some(self.name.clone()), ..ObjectMeta::default() };
         let account = ServiceAccount { metadata, ..ServiceAccount::default() };
         match accounts.create(&params, &account).await {
+            Ok(_) => {}
+            // Another client has created it in the meantime.
             Err(kube::Error::Api(status)) if status.code == 409 => {}
-            created => drop(created?),
+            Err(error) => return Err(error),
         }
         accounts.create_token_request(&self.name, &params, &token_request).await
     }

@@ -87,16 +87,15 @@ pub async fn config(mut kubeconfig: Kubeconfig) -> Result<Config, Failure> {
     // that, so that the `reach` module can apply the proxy variables itself.
     const PROXY_PLACEHOLDER: &str = "http://no-proxy.invalid/";
     for cluster in kubeconfig.clusters.iter_mut().filter_map(|named| named.cluster.as_mut()) {
-        cluster.proxy_url = cluster
-            .proxy_url
-            .take()
-            .filter(|url| !url.is_empty())
-            .or_else(|| Some(PROXY_PLACEHOLDER.to_owned()));
+        if cluster.proxy_url.as_deref().is_none_or(str::is_empty) {
+            cluster.proxy_url = Some(PROXY_PLACEHOLDER.to_owned());
+        }
     }
     decode_certificates(&mut kubeconfig)?;
 
     let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
     config.proxy_url.take_if(|url| *url == PROXY_PLACEHOLDER);
+
     let program = std::env::args_os().next().unwrap_or_default();
     let program = Path::new(&program).file_name().unwrap_or_default();
     config.headers.push(reach::user_agent(&program.to_string_lossy()));

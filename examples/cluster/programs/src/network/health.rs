@@ -3,15 +3,16 @@
 mod delegated_auth;
 pub(crate) mod metrics;
 pub mod plain;
+mod text_response;
 pub mod zpages;
 
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{Method, Request, Response, StatusCode};
+use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body_util::Full;
 use kube_api::pki::{Identity, Pki};
 use kube_api::serve::{ServeConfig, TlsLimits, serve};
@@ -24,6 +25,7 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 pub use delegated_auth::DelegatedAuth;
+pub(crate) use text_response::TextResponse;
 
 /// Registers the `leader_election_master_status` gauge for the lease `name`. The metric exists only with
 /// leader election.
@@ -83,12 +85,6 @@ pub struct Endpoint {
     pub identity: Option<(PathBuf, PathBuf)>,
 }
 
-/// A response's status code, content type and body.
-type TextResponse = (StatusCode, &'static str, String);
-
-pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
-const JSON: &str = "application/json";
-
 impl Health {
     /// Serves the endpoints until `shutdown`.
     ///
@@ -145,55 +141,42 @@ impl Health {
     }
 
     async fn handle<B>(&self, request: &Request<B>, pages: Option<&ZPages>) -> Response<Full<Bytes>> {
-        let (mut status, mut content_type, text) = self.route(request).await;
-        let mut body = text.into_bytes();
-        // Only an authorized request gets as far as 404.
-        if status == StatusCode::NOT_FOUND {
-            if let Some(page) = zpages::respond(pages, request) {
-                return page.map(Full::from);
-            }
-            if request.uri().path() == "/metrics" {
-                let page = metrics::render(&self.metrics, pages, request);
-                status = StatusCode::OK;
-                content_type = page.content_type;
-                body = page.body;
-            }
+        if !matches!(*request.method(), Method::GET | Method::HEAD) {
+            return uncached(TextResponse::plain(StatusCode::METHOD_NOT_ALLOWED, "method not allowed"));
         }
-        let mut response = Response::new(Full::from(body));
-        *response.status_mut() = status;
-        let headers = response.headers_mut();
-        for (name, value) in [
-            (http::header::CONTENT_TYPE, content_type),
-            (http::header::CACHE_CONTROL, "no-cache, no-store, must-revalidate"),
-            (http::header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
-        ] {
-            headers.insert(name, http::HeaderValue::from_static(value));
+        if let Some(response) = self.handle_probe(request.uri()) {
+            return uncached(response);
         }
-        response
-    }
 
-    async fn route<B>(&self, request: &Request<B>) -> TextResponse {
-        let path = request.uri().path();
-        let verbose = request.uri().query().is_some_and(|query| query.split('&').any(is_verbose));
-        match path {
-            _ if !matches!(*request.method(), Method::GET | Method::HEAD) => {
-                return (StatusCode::METHOD_NOT_ALLOWED, TEXT, "method not allowed".to_owned());
-            }
-            "/healthz" | "/livez" => {
-                return check_response(&path[1..], &[Check::new("ping", || true)], verbose);
-            }
-            "/readyz" => return check_response("readyz", &self.ready, verbose),
-            _ => {}
-        }
         // As upstream, authorization comes first, so unauthorized clients do not learn which paths exist.
         if let Some(gate) = &self.gate
-            && let Err((status, text)) = gate.authorize(request).await
+            && let Err(denial) = gate.authorize(request).await
         {
-            return (status, TEXT, text);
+            return uncached(denial);
         }
-        match (path, &self.config) {
-            ("/configz", Some(config)) => (StatusCode::OK, JSON, config.to_string()),
-            _ => (StatusCode::NOT_FOUND, TEXT, "404 page not found\n".to_owned()),
+
+        if let Some(page) = zpages::respond(pages, request) {
+            return page.map(Full::from);
+        }
+        let response = match request.uri().path() {
+            "/configz" if let Some(config) = &self.config => {
+                TextResponse::json(StatusCode::OK, config.to_string())
+            }
+            "/metrics" => metrics::render(&self.metrics, pages, request),
+            _ => TextResponse::not_found(),
+        };
+        uncached(response)
+    }
+
+    /// Answers a health check, or returns `None` for another path.
+    fn handle_probe(&self, uri: &Uri) -> Option<TextResponse> {
+        let verbose = uri.query().is_some_and(|query| query.split('&').any(is_verbose));
+        match uri.path().strip_prefix('/')? {
+            name @ ("healthz" | "livez") => {
+                Some(check_response(name, &[Check::new("ping", || true)], verbose))
+            }
+            name @ "readyz" => Some(check_response(name, &self.ready, verbose)),
+            _ => None,
         }
     }
 }
@@ -202,8 +185,15 @@ pub(crate) fn warn_not_serving(error: Failure) {
     tracing::warn!(%error, "no metrics are served");
 }
 
-fn is_verbose(word: &str) -> bool {
-    word == "verbose" || word.starts_with("verbose=")
+fn uncached(response: TextResponse) -> Response<Full<Bytes>> {
+    let mut response = response.into_http();
+    let never_cache = HeaderValue::from_static("no-cache, no-store, must-revalidate");
+    response.headers_mut().insert(http::header::CACHE_CONTROL, never_cache);
+    response
+}
+
+fn is_verbose(parameter: &str) -> bool {
+    parameter == "verbose" || parameter.starts_with("verbose=")
 }
 
 /// Formats check results like upstream: `ok`, or one line per check if any fails or `verbose` is set.
@@ -211,18 +201,25 @@ fn check_response(name: &str, checks: &[Check], verbose: bool) -> TextResponse {
     let mut lines = String::new();
     let mut failed = false;
     for check in checks {
-        let passes = (check.passes)();
-        failed |= !passes;
-        lines += &match passes {
-            true => format!("[+]{} ok\n", check.name),
-            false => format!("[-]{} failed: reason withheld\n", check.name),
-        };
+        if (check.passes)() {
+            lines += &format!("[+]{} ok\n", check.name);
+        } else {
+            lines += &format!("[-]{} failed: reason withheld\n", check.name);
+            failed = true;
+        }
     }
-    match (failed, verbose) {
-        (true, _) => (StatusCode::INTERNAL_SERVER_ERROR, TEXT, format!("{lines}{name} check failed\n")),
-        (false, true) => (StatusCode::OK, TEXT, format!("{lines}{name} check passed\n")),
-        (false, false) => (StatusCode::OK, TEXT, "ok".to_owned()),
+
+    if failed {
+        TextResponse::plain(StatusCode::INTERNAL_SERVER_ERROR, format!("{lines}{name} check failed\n"))
+    } else if verbose {
+        TextResponse::plain(StatusCode::OK, format!("{lines}{name} check passed\n"))
+    } else {
+        TextResponse::plain(StatusCode::OK, "ok")
     }
+}
+
+fn read_pem(path: &Path) -> Result<String, Failure> {
+    kube_shared_base::text::read(path).map_err(|error| format!("{}: {error}", path.display()).into())
 }
 
 impl Endpoint {
@@ -230,13 +227,11 @@ impl Endpoint {
     /// no client certificates.
     pub(crate) fn identity(&self) -> Result<(Identity, String), Failure> {
         if let Some((cert, key)) = &self.identity {
-            let read = |path: &PathBuf| {
-                kube_shared_base::text::read(path).map_err(|error| format!("{}: {error}", path.display()))
-            };
-            let identity = Identity { cert_pem: read(cert)?, key_pem: read(key)? };
+            let identity = Identity { cert_pem: read_pem(cert)?, key_pem: read_pem(key)? };
             let ca = identity.cert_pem.clone();
             return Ok((identity, ca));
         }
+
         let dir = tempfile::tempdir()?;
         let pki = Pki::open(dir.path(), jiff::Timestamp::now())?;
         let ips = [IpAddr::from([127, 0, 0, 1]), self.address.ip()];
@@ -272,7 +267,7 @@ mod tests {
             let status = response.status().as_u16();
             let content_type =
                 response.headers()[http::header::CONTENT_TYPE].to_str().expect("text").to_owned();
-            assert_eq!(content_type == JSON, path == "/configz", "{path}: {content_type}");
+            assert_eq!(content_type == "application/json", path == "/configz", "{path}: {content_type}");
             let body = response.into_body().collect().await.expect("a body").to_bytes();
             (status, String::from_utf8_lossy(&body).into_owned())
         };

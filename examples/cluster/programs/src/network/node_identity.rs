@@ -26,9 +26,12 @@ pub async fn obtain(
 ) -> Result<ClientIdentity, Failure> {
     let existing =
         if kubeconfig_path.exists() { Some(client::read_kubeconfig(kubeconfig_path)?) } else { None };
-    let initial = bootstrap.or_else(|| existing.clone());
-    let initial = initial
-        .ok_or_else(|| format!("{}: no such file, and no bootstrap kubeconfig", kubeconfig_path.display()))?;
+    let Some(initial) = bootstrap.or_else(|| existing.clone()) else {
+        let path = kubeconfig_path.display();
+        return Err(format!("{path}: no such file, and no bootstrap kubeconfig").into());
+    };
+
+    // The bootstrap kubeconfig is preferred only for the request. Later clients use the server in the node's own.
     let server = client::config(existing.clone().unwrap_or_else(|| initial.clone())).await?;
     let connect = client_factory(server, make_client.clone());
     let identity = match ClientIdentity::load(config, connect.clone())? {

@@ -19,14 +19,17 @@ use crate::failure::UnreachableError;
 /// Fails if the credentials are unusable.
 pub fn client(config: Config) -> kube::Result<Client> {
     let server = config.cluster_url.to_string().trim_end_matches('/').to_owned();
-    let add_server_context = move |source: BoxError| match source.is::<kube::Error>() {
-        true => source,
-        false => UnreachableError { server: server.clone(), source }.into(),
-    };
-
     let route =
         ProxyRoute::for_config(&config, proxies()).map_err(|error| kube::Error::Service(error.into()))?;
-    route.client(&config, add_server_context)
+    route.client(&config, move |error| with_server_context(error, &server))
+}
+
+/// Names the server in a connection error. Errors of `kube` itself pass unchanged.
+fn with_server_context(error: BoxError, server: &str) -> BoxError {
+    if error.is::<kube::Error>() {
+        return error;
+    }
+    UnreachableError { server: server.to_owned(), source: error }.into()
 }
 
 /// Returns the `host` label of the client's metrics, without any credentials in the URL.

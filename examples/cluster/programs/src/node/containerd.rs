@@ -31,9 +31,8 @@ pub async fn check(socket: &Path) -> Result<(), Failure> {
 pub async fn import_roles(socket: &Path, images: &dyn ImageService) -> Result<(), Failure> {
     let archive = spawn_blocking(|| ImageArchive::new(role_files()?)).await??;
     let id = format!("sha256:{}", hex::encode(digest(&SHA256, archive.config.as_bytes())));
-    let is_current =
-        || async { images.status(ROLES).await.ok().flatten().is_some_and(|image| image.id == id) };
-    if is_current().await {
+    if has_roles_image(images, &id).await {
+        tracing::debug!(%id, "skipping the import of {ROLES}, which containerd has already");
         return Ok(());
     }
 
@@ -43,11 +42,16 @@ pub async fn import_roles(socket: &Path, images: &dyn ImageService) -> Result<()
     explain(spawn_blocking(move || archive.pipe_into(command)).await?)?;
 
     let listed = async {
-        while !is_current().await {
+        while !has_roles_image(images, &id).await {
             sleep(POLL_INTERVAL).await;
         }
     };
     timeout(LIST_TIMEOUT, listed).await.map_err(|_| format!("containerd does not list {ROLES}").into())
+}
+
+/// Whether CRI lists [`ROLES`] with this image ID. A failed request counts as a missing image.
+async fn has_roles_image(images: &dyn ImageService, id: &str) -> bool {
+    matches!(images.status(ROLES).await, Ok(Some(image)) if image.id == id)
 }
 
 fn ctr(socket: &Path) -> Command {
@@ -83,33 +87,51 @@ impl ImageArchive {
             other => other,
         };
         let diff_id = format!("sha256:{}", hex::encode(layer.digest.finish()));
-        let config = json!({"architecture": architecture, "os": "linux", "config": {"Env": ["PATH=/bin"]},
-            "rootfs": {"type": "layers", "diff_ids": [diff_id]}});
+        let config = json!({
+            "architecture": architecture,
+            "os": "linux",
+            "config": {"Env": ["PATH=/bin"]},
+            "rootfs": {"type": "layers", "diff_ids": [diff_id]},
+        });
         Ok(Self { files, layer_bytes: layer.bytes, config: config.to_string() })
     }
 
     fn pipe_into(&self, mut command: Command) -> io::Result<Output> {
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
-        let written = child.stdin.take().map_or(Ok(()), |input| self.write(input));
+        let written = match child.stdin.take() {
+            Some(input) => self.write(input),
+            None => Ok(()),
+        };
 
         // A failed command explains more than the broken pipe does.
         let output = child.wait_with_output()?;
-        if output.status.success() { written.map(|()| output) } else { Ok(output) }
+        if output.status.success() {
+            written?;
+        }
+        Ok(output)
     }
 
     fn write(&self, mut output: impl Write) -> io::Result<()> {
+        // The layer is a tar file within this one. Its header is written by hand, so that its content can be streamed.
         let mut layer = header(EntryType::Regular, 0o644, self.layer_bytes);
         layer.set_path("layer.tar")?;
         layer.set_cksum();
         output.write_all(layer.as_bytes())?;
         write_tar(&self.files, &mut output)?;
 
-        let manifest = json!([{"Config": "config.json", "RepoTags": [format!("{ROLES}:latest")], "Layers": ["layer.tar"]}]);
-        let documents = [("config.json", self.config.clone()), ("manifest.json", manifest.to_string())].map(
-            |(name, text)| ImageFile { path: name.into(), source: Source::Bytes(text.into()), mode: 0o644 },
-        );
+        let manifest = json!([{
+            "Config": "config.json",
+            "RepoTags": [format!("{ROLES}:latest")],
+            "Layers": ["layer.tar"],
+        }]);
+        let documents =
+            [text_file("config.json", self.config.clone()), text_file("manifest.json", manifest.to_string())];
         write_tar(&documents, output)
     }
+}
+
+fn text_file(name: &str, text: String) -> ImageFile {
+    ImageFile { path: name.into(), source: Source::Bytes(text.into()), mode: 0o644 }
 }
 
 fn write_tar(files: &[ImageFile], output: impl Write) -> io::Result<()> {

@@ -89,7 +89,9 @@ async fn build_image(
         ..ImageConfig::default()
     };
     match images.build(image, files, config).await {
-        Ok(id) => drop(BUILT.lock().insert(id, executable())),
+        Ok(id) => {
+            BUILT.lock().insert(id, executable());
+        }
         // Only a running kubelet frees the disk.
         Err(error) if is_disk_full(&error) && images.get(image).is_some() => {
             tracing::warn!(%error, "{image} keeps the previous binary until a restart with more free space");

@@ -33,12 +33,13 @@ pub fn last_pod_network(dir: &Path, cluster_cidrs: &[IpNet]) -> Result<Arc<dyn N
     cni::last_used(dir, cluster_cidrs, |_| {})
 }
 
-/// Opens the embedded runtime to remove its pods. A full disk has no room for the demo image, and a plugin such as
-/// Calico's fails without the API server.
+/// Opens the embedded runtime to remove its pods. The demo image is not built, because the disk may be full.
 pub async fn reopen_embedded(dir: &Path, cluster_cidrs: &[IpNet]) -> Result<EmbeddedRuntime, Failure> {
+    // A plugin such as Calico's fails to detach a pod without the API server.
     let network = cni::last_used(dir, cluster_cidrs, |config| config.ignores_del_errors = true)?;
+
     let mut config = EmbeddedConfig::new(dir.to_owned(), network);
-    // It starts no pod, and the record of each has its namespace's path.
+    // This runtime starts no pod, and each existing pod's record has the path of its network namespace.
     config.netns_dir = None;
     Ok(EmbeddedRuntime::open(config).await?)
 }
@@ -112,7 +113,7 @@ pub async fn bind(address: SocketAddr) -> Result<TcpListener, Failure> {
     Ok(TcpListener::bind(address).await.map_err(|error| about(format!("port {}", address.port()), &error))?)
 }
 
-/// Returns what a process adds to the API of its kubelet.
+/// Returns the process metrics and z-pages that the kubelet API serves for this process.
 pub(crate) fn kubelet_pages() -> kube_node::internal::HostPages {
     let zpages = crate::network::health::zpages::of_component("kubelet");
     kube_node::internal::HostPages {

@@ -43,7 +43,9 @@ impl Activity {
         let mut screen = SCREEN.lock();
         screen.tasks.push(Arc::downgrade(&task));
         // A thread keeps drawing while the command blocks, which a task might not.
-        screen.has_thread = screen.has_thread || std::thread::Builder::new().spawn(redraw).is_ok();
+        if !screen.has_thread {
+            screen.has_thread = std::thread::Builder::new().spawn(redraw).is_ok();
+        }
         Self(Some(task))
     }
 
@@ -76,16 +78,20 @@ pub(crate) fn erase() {
 
 impl Screen {
     fn erase(&mut self) {
-        if std::mem::take(&mut self.is_drawn) {
+        if self.is_drawn {
+            self.is_drawn = false;
+            // A failure of stderr cannot be reported anywhere.
             let _ = write!(std::io::stderr(), "{ERASE_LINE}");
         }
     }
 }
 
+/// Draws the innermost task until none is left.
 fn redraw() {
     let mut screen = SCREEN.lock();
     let timer = Condvar::new();
     loop {
+        // Nothing notifies the condition variable: this sleeps with the lock released.
         timer.wait_for(&mut screen, REDRAW_INTERVAL);
         screen.tasks.retain(|task| task.strong_count() > 0);
         let Some(task) = screen.tasks.last().and_then(Weak::upgrade) else { break };

@@ -86,12 +86,18 @@ impl LogFlags {
     /// Returns the arguments that give a control plane component the same level and format.
     pub fn arguments_for(self, component: &str) -> Vec<String> {
         let is_etcd = component == "etcd";
-        let level = self
-            .log_level
-            .map(|level| if is_etcd && level == LogLevel::Trace { LogLevel::Debug } else { level });
-        let json = if is_etcd { "--log-format=json" } else { "--logging-format=json" };
-        let level = level.map(|level| format!("--log-level={}", level.as_str()));
-        level.into_iter().chain(self.is_json().then(|| json.to_owned())).collect()
+        let mut arguments = Vec::new();
+
+        if let Some(level) = self.log_level {
+            // etcd's most verbose level is `debug`.
+            let level = if is_etcd && level == LogLevel::Trace { LogLevel::Debug } else { level };
+            arguments.push(format!("--log-level={}", level.as_str()));
+        }
+        if self.is_json() {
+            let flag = if is_etcd { "--log-format=json" } else { "--logging-format=json" };
+            arguments.push(flag.to_owned());
+        }
+        arguments
     }
 
     pub(crate) fn is_json(self) -> bool {

@@ -42,10 +42,12 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> FormatEvent<S, TextFields> for Line
         event: &Event<'_>,
     ) -> fmt::Result {
         let text = tracing_subscriber::fmt::format();
-        match (self.is_json, self.has_time) {
-            (true, _) => write_json(&mut writer, event),
-            (false, true) => text.format_event(context, writer, event),
-            (false, false) => text.without_time().format_event(context, writer, event),
+        if self.is_json {
+            write_json(&mut writer, event)
+        } else if self.has_time {
+            text.format_event(context, writer, event)
+        } else {
+            text.without_time().format_event(context, writer, event)
         }
     }
 }
@@ -73,16 +75,24 @@ impl<'w> FormatFields<'w> for TextFields {
     fn format_fields<R: RecordFields>(&self, mut writer: Writer<'w>, recorded: R) -> fmt::Result {
         let mut fields = Fields::default();
         recorded.record(&mut fields);
+
         // A message may quote a user's text, which must not control the terminal or start a line of its own.
-        fields.message.chars().try_for_each(|char| match char.is_control() {
-            true => write!(writer, "{}", char.escape_default()),
-            false => writer.write_char(char),
-        })?;
-        fields.others.iter().try_for_each(|(name, value)| match value.as_str() {
-            Some(word) if is_word(word) => write!(writer, " {name}={word}"),
-            Some(text) => write!(writer, " {name}={text:?}"),
-            None => write!(writer, " {name}={value}"),
-        })
+        for char in fields.message.chars() {
+            if char.is_control() {
+                write!(writer, "{}", char.escape_default())?;
+            } else {
+                writer.write_char(char)?;
+            }
+        }
+
+        for (name, value) in &fields.others {
+            match value.as_str() {
+                Some(word) if is_word(word) => write!(writer, " {name}={word}")?,
+                Some(text) => write!(writer, " {name}={text:?}")?,
+                None => write!(writer, " {name}={value}")?,
+            }
+        }
+        Ok(())
     }
 }
 

@@ -44,14 +44,17 @@ impl<'a> LogSetup<'a> {
                 EnvFilter::try_from_default_env().unwrap_or_else(|_| filter_for(self.default_level.as_str()))
             }
         };
-        let stderr = || {
-            activity::erase();
-            std::io::stderr()
-        };
-        let layer = LineFormat { is_json: flags.is_json(), has_time: true }
-            .layer(stderr, std::io::stderr().is_terminal());
+
+        let format = LineFormat { is_json: flags.is_json(), has_time: true };
+        let layer = format.layer(stderr_without_activity, std::io::stderr().is_terminal());
         tracing_subscriber::registry().with(filter).with(layer).with(role_logs::layer()).init();
     }
+}
+
+/// Erases the activity line first, so that a log line is not appended to it.
+fn stderr_without_activity() -> std::io::Stderr {
+    activity::erase();
+    std::io::stderr()
 }
 
 /// Leaves out `kube_client`, which logs errors that its callers report or retry, and at `info` the access log.

@@ -50,10 +50,9 @@ impl Progress {
         activity::erase();
         match LogFlags::active() {
             flags if self.is_logged || flags.is_some_and(LogFlags::is_json) => {
-                line.lines()
-                    .map(str::trim)
-                    .filter(|line| !line.is_empty())
-                    .for_each(|line| tracing::info!("{line}"));
+                for line in line.lines().map(str::trim).filter(|line| !line.is_empty()) {
+                    tracing::info!("{line}");
+                }
             }
             Some(_) => stdio::print_line(line),
             // No `main` of ours runs, as in a test. `println!` panics once a pipe's reader has exited.

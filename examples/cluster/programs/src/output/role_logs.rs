@@ -20,15 +20,30 @@ use crate::output::log_format::LineFormat;
 /// The maximum bytes buffered per component until its log file is opened. Further output goes only to the terminal.
 const MAX_BUFFERED_BYTES: usize = 64 << 10;
 
-/// Each component's module path, its name in the progress output, and its log name.
-const ROLES: [(&str, &str, &str); 6] = [
-    ("kube_api", "kube-apiserver", "kube-apiserver"),
-    ("kube_ctrl", "kube-controllers", "kube-controller-manager"),
-    ("kube_sched", "kube-scheduler", "kube-scheduler"),
-    ("kube_store", "store", "etcd"),
-    ("kube_netproxy::dns", "cluster DNS", "kube-dns"),
-    ("kube_netproxy", "kube-proxy", "kube-proxy"),
+/// The components that have a log. The first match counts, so a module comes before its parent.
+const ROLES: &[Role] = &[
+    Role { module: "kube_api", progress_name: "kube-apiserver", log_name: "kube-apiserver" },
+    Role { module: "kube_ctrl", progress_name: "kube-controllers", log_name: "kube-controller-manager" },
+    Role { module: "kube_sched", progress_name: "kube-scheduler", log_name: "kube-scheduler" },
+    Role { module: "kube_store", progress_name: "store", log_name: "etcd" },
+    Role { module: "kube_netproxy::dns", progress_name: "cluster DNS", log_name: "kube-dns" },
+    Role { module: "kube_netproxy", progress_name: "kube-proxy", log_name: "kube-proxy" },
 ];
+
+struct Role {
+    /// The path of the module whose events go to the log.
+    module: &'static str,
+    /// The component's name in the progress output.
+    progress_name: &'static str,
+    log_name: &'static str,
+}
+
+impl Role {
+    /// Whether an event's target is the role's module, or a module within it.
+    fn has_target(&self, target: &str) -> bool {
+        target.strip_prefix(self.module).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
+    }
+}
 
 #[derive(Debug, Default)]
 struct ComponentLog {
@@ -47,16 +62,17 @@ pub fn keep() {
 
 /// Appends to the log of the component with this name in the progress output, if it has a log.
 pub fn say(component: &str, text: &str) {
-    if ENABLED.load(Ordering::Relaxed)
-        && let Some((.., role)) = ROLES.iter().find(|(_, candidate, _)| *candidate == component)
-    {
-        let line = match LogFlags::active().is_some_and(LogFlags::is_json) {
-            true => serde_json::json!({"ts": Timestamp::now().to_string(), "level": "info", "msg": text})
-                .to_string(),
-            false => text.to_owned(),
-        };
-        write(role, line.as_bytes());
+    if !ENABLED.load(Ordering::Relaxed) {
+        return;
     }
+    let Some(role) = ROLES.iter().find(|role| role.progress_name == component) else { return };
+
+    let line = if LogFlags::active().is_some_and(LogFlags::is_json) {
+        serde_json::json!({"ts": Timestamp::now().to_string(), "level": "info", "msg": text}).to_string()
+    } else {
+        text.to_owned()
+    };
+    write(role.log_name, line.as_bytes());
 }
 
 fn write(role: &'static str, text: &[u8]) {
@@ -79,11 +95,14 @@ fn write(role: &'static str, text: &[u8]) {
 /// # Errors
 /// Fails if the file cannot be created.
 pub fn open(role: &str, path: &Path) -> io::Result<()> {
-    let Some((.., role)) = ROLES.iter().find(|(.., candidate)| *candidate == role) else { return Ok(()) };
-    path.parent().map_or(Ok(()), create_dir_all)?;
+    let Some(role) = ROLES.iter().find(|known| known.log_name == role) else { return Ok(()) };
+    if let Some(dir) = path.parent() {
+        create_dir_all(dir)?;
+    }
     let mut file = File::options().create(true).append(true).open(path)?;
+
     let mut logs = LOGS.lock();
-    let log = logs.entry(role).or_default();
+    let log = logs.entry(role.log_name).or_default();
     // A full disk loses these lines like any later ones, and does not fail the component.
     drop(file.write_all(&std::mem::take(&mut log.buffered)));
     log.file = Some((path.to_owned(), file));
@@ -95,8 +114,11 @@ pub fn open(role: &str, path: &Path) -> io::Result<()> {
 /// # Errors
 /// Fails if the file cannot be created.
 pub fn reopen(role: &str) -> io::Result<()> {
-    let path = LOGS.lock().get(role).and_then(|log| Some(log.file.as_ref()?.0.clone()));
-    path.map_or(Ok(()), |path| open(role, &path))
+    let path = match LOGS.lock().get(role) {
+        Some(ComponentLog { file: Some((path, _)), .. }) => path.clone(),
+        _ => return Ok(()),
+    };
+    open(role, &path)
 }
 
 /// Closes the log files. Further output is buffered for the next ones.
@@ -106,9 +128,13 @@ pub(crate) fn close() {
 
 /// Returns the `tracing` layer that writes the per-component logs, if they are [enabled](keep).
 pub(crate) fn layer<S: Subscriber + for<'a> LookupSpan<'a>>() -> Option<impl Layer<S>> {
+    if !ENABLED.load(Ordering::Relaxed) {
+        return None;
+    }
+
+    // The CRI log format has the time already.
     let is_json = LogFlags::active().is_some_and(LogFlags::is_json);
-    let layer = || LineFormat { is_json, has_time: false }.layer(LogRouter, false);
-    ENABLED.load(Ordering::Relaxed).then(layer)
+    Some(LineFormat { is_json, has_time: false }.layer(LogRouter, false))
 }
 
 /// Routes each event to a component's log, based on the crate that emitted it.
@@ -125,13 +151,8 @@ impl<'a> MakeWriter<'a> for LogRouter {
     }
 
     fn make_writer_for(&'a self, metadata: &Metadata<'_>) -> EventWriter {
-        let is_within = |module: &str| {
-            metadata
-                .target()
-                .strip_prefix(module)
-                .is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
-        };
-        EventWriter(ROLES.iter().find(|(module, ..)| is_within(module)).map(|(.., role)| *role))
+        let role = ROLES.iter().find(|role| role.has_target(metadata.target()));
+        EventWriter(role.map(|role| role.log_name))
     }
 }
 

@@ -55,7 +55,9 @@ impl StateDir {
     /// and its store closes, only when the tokio runtime shuts down. This process can open the directory again.
     #[must_use]
     pub fn hold_until_exit(self) -> Self {
-        if let (Some(held), Ok(duplicate)) = (&mut *HELD_UNTIL_EXIT.lock(), self.file.try_clone()) {
+        if let Some(held) = &mut *HELD_UNTIL_EXIT.lock()
+            && let Ok(duplicate) = self.file.try_clone()
+        {
             held.insert(self.path.clone(), duplicate);
         }
         self
@@ -70,18 +72,23 @@ pub fn in_use_message(dir: impl Display) -> String {
 /// Returns the process that holds the state directory, found by its open lock file.
 pub fn holder(dir: &Path) -> Option<Pid> {
     let lock = dir.canonicalize().ok()?.join("lock");
-    let has_lock_open = |process: &PathBuf| {
-        let files = std::fs::read_dir(process.join("fd")).into_iter().flatten().flatten();
-        files.into_iter().any(|file| std::fs::read_link(file.path()).is_ok_and(|open| open == lock))
-            && !is_other_file_for(process, &lock)
-    };
-    // Skips `/proc/self`, which is an alias for a numbered entry.
-    let is_process = |path: &PathBuf| {
-        path.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.parse::<u32>().is_ok())
-    };
-    let mut processes =
-        std::fs::read_dir("/proc").ok()?.flatten().map(|entry| entry.path()).filter(is_process);
-    Pid::from_raw(processes.find(has_lock_open)?.file_name()?.to_str()?.parse().ok()?)
+
+    for entry in fs::read_dir("/proc").ok()?.flatten() {
+        // Skips `/proc/self`, which is an alias for a numbered entry.
+        let Ok(pid) = entry.file_name().to_string_lossy().parse::<i32>() else { continue };
+        let process = entry.path();
+        if has_open(&process, &lock) && !is_other_file_for(&process, &lock) {
+            return Pid::from_raw(pid);
+        }
+    }
+    None
+}
+
+/// Whether a process, given by its directory in `/proc`, has a file open at `path`.
+fn has_open(process: &Path, path: &Path) -> bool {
+    // The process may have exited, or belong to another user.
+    let Ok(descriptors) = fs::read_dir(process.join("fd")) else { return false };
+    descriptors.flatten().any(|descriptor| fs::read_link(descriptor.path()).is_ok_and(|open| open == path))
 }
 
 /// Whether `path` is another file for a process, given by its directory in `/proc`, than for this one. Each node of

@@ -20,6 +20,9 @@ const STARTUP_TIMEOUT: Duration = Duration::from_secs(20);
 /// The timeout of each read while waiting for etcd to have quorum.
 const QUORUM_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The pause between two attempts to reach etcd.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+
 /// The default key prefix.
 pub(crate) const DEFAULT_PREFIX: &str = "/registry";
 
@@ -94,8 +97,8 @@ impl EtcdConnector {
         let mut config = EtcdConfig::new(urls);
         config.dialer.clone_from(&self.dialer);
         config.ca_pem = self.options.ca_file.as_deref().map(read).transpose()?;
-        if let Some((certificate, key)) =
-            self.options.cert_file.as_deref().zip(self.options.key_file.as_deref())
+        if let Some(certificate) = &self.options.cert_file
+            && let Some(key) = &self.options.key_file
         {
             config.identity_pem = Some((read(certificate)?, read(key)?));
         }
@@ -136,45 +139,47 @@ impl EtcdConnector {
             match EtcdStore::open(config.clone()).await {
                 Err(error) if Instant::now() < deadline => {
                     outage.unreachable("reach etcd", &error);
-                    tokio::time::sleep(Duration::from_millis(200)).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
                 opened => break opened?,
             }
         };
         let store: Arc<dyn Store> = Arc::new(store);
+
         let prefix = format!("/{}", self.options.prefix.trim_matches('/'));
-        Ok(match prefix.as_str() {
-            DEFAULT_PREFIX | "/" => (store, None),
-            _ if !has_stock_cluster(&*store, &prefix).await? => {
-                (Arc::new(RootedStore::new(store, prefix)), None)
-            }
-            _ => (store, Some(prefix)),
-        })
+        if prefix == DEFAULT_PREFIX || prefix == "/" {
+            return Ok((store, None));
+        }
+        if has_stock_cluster(&*store, &prefix).await? {
+            return Ok((store, Some(prefix)));
+        }
+        Ok((Arc::new(RootedStore::new(store, prefix)), None))
     }
 
     /// Waits without a timeout until etcd serves a linearizable read, then opens the store.
     pub async fn open_with_quorum(&self, urls: &[String]) -> Result<Arc<dyn Store>, Failure> {
         let config = self.config(urls)?;
         let mut outage = Outage::default();
-        let read = async || {
-            EtcdStore::open(config.clone())
-                .await?
-                .range(RangeRequest::prefix(DEFAULT_PREFIX).with_limit(1).keys_only())
-                .await
-        };
         loop {
-            let why = match tokio::time::timeout(QUORUM_READ_TIMEOUT, read()).await {
-                Ok(Ok(_)) => {
-                    outage.recovered();
-                    return self.open(urls).await;
-                }
+            let cause = match tokio::time::timeout(QUORUM_READ_TIMEOUT, check_quorum(config.clone())).await {
+                Ok(Ok(())) => break,
                 Ok(Err(error)) => error.to_string(),
-                Err(_) => "no answer".to_owned(),
+                Err(_elapsed) => "no answer".to_owned(),
             };
-            outage.unreachable("reach a quorum of etcd", &why);
-            tokio::time::sleep(Duration::from_millis(200)).await;
+            outage.unreachable("reach a quorum of etcd", &cause);
+            tokio::time::sleep(RETRY_DELAY).await;
         }
+
+        outage.recovered();
+        self.open(urls).await
     }
+}
+
+/// Makes a linearizable read, which etcd serves only with a quorum.
+async fn check_quorum(config: EtcdConfig) -> kube_store::Result<()> {
+    let store = EtcdStore::open(config).await?;
+    store.range(RangeRequest::prefix(DEFAULT_PREFIX).with_limit(1).keys_only()).await?;
+    Ok(())
 }
 
 /// Whether an upstream API server keeps its objects below `prefix`.

@@ -59,8 +59,9 @@ pub fn change_server_name(
     edit(path, |existing| {
         let before: Value = kube_api_values::yaml::from_str(existing)?;
         let mut config = before.clone();
-        let entries = config.get_mut("clusters").and_then(Value::as_array_mut).into_iter().flatten();
-        for cluster in entries.filter_map(|entry| entry.get_mut("cluster")?.as_object_mut()) {
+        let Some(entries) = config.get_mut("clusters").and_then(Value::as_array_mut) else { return Ok(None) };
+
+        for cluster in entries.iter_mut().filter_map(|entry| entry.get_mut("cluster")?.as_object_mut()) {
             if cluster.get("certificate-authority-data").is_some_and(|ca| *ca == STANDARD.encode(ca_pem)) {
                 match change(cluster.get(FIELD).and_then(Value::as_str)) {
                     Some(name) => cluster.insert(FIELD.into(), name.into()),
@@ -68,7 +69,11 @@ pub fn change_server_name(
                 };
             }
         }
-        Ok((config != before).then(|| kubeconfig_yaml(&config)).transpose()?)
+
+        if config == before {
+            return Ok(None);
+        }
+        Ok(Some(kubeconfig_yaml(&config)?))
     })
 }
 
@@ -102,22 +107,30 @@ pub fn read(path: &Path) -> Result<String, Failure> {
 pub fn edit(path: &Path, change: impl Fn(&str) -> Result<Option<String>, Failure>) -> Result<(), Failure> {
     let failed = |error: &dyn std::fmt::Display| Failure::from(format!("{}: {error}", path.display()));
     let path = link_target(path);
-    let changed_text = || {
-        let existing = read(&path)?;
-        let text = change(&existing)
-            .map_err(|error| format!("{}: {error}; it was left as it is", path.display()))?;
-        Ok::<_, Failure>(text.filter(|text| *text != existing))
-    };
-    // Even the lock file needs free space.
-    if matches!(changed_text(), Ok(None)) {
+
+    // An edit without effect must succeed on a full disk, where even the lock file cannot be created.
+    if matches!(changed_text(&path, &change), Ok(None)) {
         return Ok(());
     }
 
     let owner = FileOwner::for_new_file(&path);
     create_parents(&path, owner).map_err(|error| failed(&error))?;
+
+    // Another writer may have changed the file before the lock was taken, so it is read again.
     let _lock = KubeconfigLock::acquire(&path)?;
-    let Some(text) = changed_text()? else { return Ok(()) };
+    let Some(text) = changed_text(&path, &change)? else { return Ok(()) };
     replace_as(&path, &text, owner).map_err(|error| failed(&error))
+}
+
+/// Returns the file's text after `change`, or `None` if it stays the same.
+fn changed_text(
+    path: &Path,
+    change: &impl Fn(&str) -> Result<Option<String>, Failure>,
+) -> Result<Option<String>, Failure> {
+    let existing = read(path)?;
+    let text =
+        change(&existing).map_err(|error| format!("{}: {error}; it was left as it is", path.display()))?;
+    Ok(text.filter(|text| *text != existing))
 }
 
 /// Returns whether two YAML documents differ at most in their formatting.
@@ -133,8 +146,9 @@ fn link_target(path: &Path) -> PathBuf {
 }
 
 fn create_parents(path: &Path, owner: Option<FileOwner>) -> std::io::Result<()> {
-    let missing = path.ancestors().skip(1).take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists());
-    for dir in Vec::from_iter(missing).into_iter().rev() {
+    let missing: Vec<&Path> =
+        path.ancestors().skip(1).take_while(|dir| !dir.is_empty() && !dir.exists()).collect();
+    for dir in missing.into_iter().rev() {
         match DirBuilder::new().mode(0o700).create(dir) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => continue,
             created => created?,
@@ -176,8 +190,10 @@ impl KubeconfigLock {
         let lock = path.with_added_extension("lock");
         if fs::metadata(&lock).and_then(|lock| lock.modified()).is_ok_and(is_stale) {
             tracing::warn!(lock = %lock.display(), "removing a stale kubeconfig lock");
+            // A lock that stays is reported below.
             let _ = fs::remove_file(&lock);
         }
+
         match create_when_absent(&lock) {
             Ok(_) => Ok(Self(lock)),
             Err(error) if error.kind() == ErrorKind::AlreadyExists => {
@@ -208,6 +224,7 @@ fn is_stale(modified: SystemTime) -> bool {
 
 impl Drop for KubeconfigLock {
     fn drop(&mut self) {
+        // A lock that is left behind becomes stale, and a later edit removes it.
         let _ = fs::remove_file(&self.0);
     }
 }

@@ -3,7 +3,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `kubeconfig`, `json_file` | atomic changes to small files |
-//! | `private_dir`, `dir_lock`, `refusal` | a directory's mode and lock, and the error of a check on it |
+//! | `private_dir`, `dir_lock` | a directory's mode and lock |
 //! | `data_dir` | recognizes a machine's data directory and its files |
 //! | `state_dir` | opens a component's state directory |
 //! | `etcd`, `etcd_member` | the client of an external etcd; an embedded member |

@@ -54,12 +54,16 @@ fn set_purge_delay(milliseconds: std::ffi::c_long) {
 pub async fn collect_periodically() -> Infallible {
     let mut pause = Duration::from_secs(1);
     loop {
-        tokio::time::sleep(std::mem::replace(&mut pause, Duration::from_secs(60))).await;
+        tokio::time::sleep(pause).await;
+        pause = Duration::from_secs(60);
+
         ROUND.fetch_add(1, Ordering::Relaxed);
         collect_if_due();
+
         // Each thread must collect its own heap. These tasks wake worker threads, but one may run them all.
-        (0..Handle::current().metrics().num_workers())
-            .for_each(|_| drop(tokio::spawn(async { collect_if_due() })));
+        for _ in 0..Handle::current().metrics().num_workers() {
+            tokio::spawn(async { collect_if_due() });
+        }
     }
 }
 

@@ -35,7 +35,11 @@ impl FileOwner {
     /// Returns the owner for a file that root creates at `path`: the user who owns the nearest existing
     /// parent directory, if that directory is in the user's home or the user ran sudo.
     pub(crate) fn for_new_file(path: &Path) -> Option<Self> {
-        let path = std::path::absolute(path).ok().filter(|_| is_root())?;
+        if !is_root() {
+            return None;
+        }
+
+        let path = std::path::absolute(path).ok()?;
         let dir = path.ancestors().skip(1).find_map(|dir| dir.canonicalize().ok())?;
         let owner = Self::from_metadata(&dir.metadata().ok()?);
         UserDatabase::read().is_personal(&dir, owner.uid).then_some(owner)
@@ -65,10 +69,14 @@ impl SudoUser {
         command.uid(self.owner.uid).gid(self.owner.gid).current_dir("/");
 
         command.env_clear().env("HOME", &self.home).env("USER", &self.name);
-        command.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+        if let Some(path) = std::env::var_os("PATH") {
+            command.env("PATH", path);
+        }
 
         let runtime_dir = PathBuf::from(format!("/run/user/{}", self.owner.uid));
-        command.envs(runtime_dir.is_dir().then_some(("XDG_RUNTIME_DIR", &runtime_dir)));
+        if runtime_dir.is_dir() {
+            command.env("XDG_RUNTIME_DIR", runtime_dir);
+        }
         command
     }
 }
@@ -88,21 +96,29 @@ struct PasswdEntry<'a> {
     home: &'a Path,
 }
 
+impl<'a> PasswdEntry<'a> {
+    fn parse(line: &'a str) -> Option<Self> {
+        let fields: Vec<&str> = line.split(':').collect();
+        let [name, _password, uid, _gid, _comment, home, ..] = fields[..] else { return None };
+        Some(Self { name, uid: uid.parse().ok()?, home: Path::new(home) })
+    }
+
+    fn has_in_home(&self, dir: &Path) -> bool {
+        self.home.canonicalize().is_ok_and(|home| dir.starts_with(home))
+    }
+}
+
 impl UserDatabase {
     fn read() -> Self {
-        let sudo_uid = std::env::var("SUDO_UID").ok().and_then(|uid| uid.parse().ok()).filter(|_| is_root());
+        let sudo_uid =
+            if is_root() { std::env::var("SUDO_UID").ok().and_then(|uid| uid.parse().ok()) } else { None };
         let home = std::env::var_os(if sudo_uid.is_some() { "SUDO_HOME" } else { "HOME" });
-        let passwd = String::from_utf8_lossy(&std::fs::read("/etc/passwd").unwrap_or_default()).into_owned();
+        let passwd = String::from_utf8_lossy_owned(std::fs::read("/etc/passwd").unwrap_or_default());
         Self { passwd, sudo_uid, home: home.filter(|home| !home.is_empty()).map(PathBuf::from) }
     }
 
     fn all(&self) -> impl Iterator<Item = PasswdEntry<'_>> {
-        self.passwd.lines().filter_map(|line| match Vec::from_iter(line.split(':'))[..] {
-            [name, _, uid, _, _, home, ..] => {
-                Some(PasswdEntry { name, uid: uid.parse().ok()?, home: Path::new(home) })
-            }
-            _ => None,
-        })
+        self.passwd.lines().filter_map(PasswdEntry::parse)
     }
 
     fn expand(&self, path: &Path) -> Result<PathBuf> {
@@ -110,26 +126,42 @@ impl UserDatabase {
         let Some(name) = rest.next().and_then(|first| first.to_str()?.strip_prefix('~')) else {
             return Ok(path.to_owned());
         };
-        let is_match = |user: &PasswdEntry<'_>| {
-            user.name == name || (name.is_empty() && Some(user.uid) == self.sudo_uid)
-        };
-        let own = self.home.as_deref().filter(|_| name.is_empty());
-        // An unknown home directory does not fall back to root's, because a systemd service would then use
-        // different files than the command that installed it.
-        let cause = match own.or_else(|| self.all().find(is_match).map(|user| user.home)) {
-            Some(home) => return Ok(home.iter().chain(rest).collect()),
-            None if name.is_empty() => "no home directory is known for ~, as in a systemd service".to_owned(),
-            None if rest.next().is_none() => return Ok(path.to_owned()),
-            None => format!("/etc/passwd has no user {name}"),
+        if let Some(home) = self.home_of(name) {
+            return Ok(home.iter().chain(rest).collect());
+        }
+
+        let cause = if name.is_empty() {
+            // An unknown home directory does not fall back to root's, because a systemd service would then use
+            // different files than the command that installed it.
+            "no home directory is known for ~, as in a systemd service".to_owned()
+        } else if rest.next().is_some() {
+            format!("/etc/passwd has no user {name}")
+        } else {
+            // This is a file name such as `~backup.yaml`.
+            return Ok(path.to_owned());
         };
         Err(Error::new(ErrorKind::NotFound, format!("{cause}: write the absolute path")))
     }
 
+    /// Returns the home directory of the user `name`, or of the invoking user if `name` is empty.
+    fn home_of(&self, name: &str) -> Option<&Path> {
+        let is_invoking_user = name.is_empty();
+        if is_invoking_user && let Some(home) = self.home.as_deref() {
+            return Some(home);
+        }
+
+        let user = self
+            .all()
+            .find(|user| user.name == name || (is_invoking_user && Some(user.uid) == self.sudo_uid))?;
+        Some(user.home)
+    }
+
+    /// Whether `uid` is a user other than root who ran sudo, or whose home contains `dir`.
     fn is_personal(&self, dir: &Path, uid: u32) -> bool {
-        let contains_dir =
-            |user: PasswdEntry<'_>| user.home.canonicalize().is_ok_and(|home| dir.starts_with(home));
-        uid != 0
-            && (self.sudo_uid == Some(uid) || self.all().filter(|user| user.uid == uid).any(contains_dir))
+        if uid == 0 {
+            return false;
+        }
+        self.sudo_uid == Some(uid) || self.all().any(|user| user.uid == uid && user.has_in_home(dir))
     }
 }
 

@@ -39,17 +39,28 @@ pub(crate) fn unpin_node_ip() {
     *NODE_IP.lock() = None;
 }
 
-/// Detects the node IP. Sends no packets, because connecting a UDP socket only looks up the route.
+/// Detects the node IP. Sends no packets.
 pub fn find_node_ip() -> IpAddr {
-    let routed = || {
-        let socket = UdpSocket::bind("0.0.0.0:0")?;
-        socket.connect("198.51.100.1:9")?;
-        socket.local_addr()
-    };
-    let routed =
-        routed().ok().map(|address| address.ip()).filter(|address| *address != LoopbackFallbacks::ADDRESS);
-    let first = || Some(HostNetwork::read().ok()?.first_address()?.into());
-    routed.filter(|address| !address.is_unspecified()).or_else(first).unwrap_or(IpAddr::from([127, 0, 0, 1]))
+    if let Ok(address) = route_source("0.0.0.0:0", "198.51.100.1:9")
+        && address != LoopbackFallbacks::ADDRESS
+        && !address.is_unspecified()
+    {
+        return address;
+    }
+
+    if let Ok(host) = HostNetwork::read()
+        && let Some(address) = host.first_address()
+    {
+        return address.into();
+    }
+    IpAddr::from([127, 0, 0, 1])
+}
+
+/// Returns the source address of the route to `destination`. Connecting a UDP socket only looks up the route.
+fn route_source(wildcard: &str, destination: &str) -> std::io::Result<IpAddr> {
+    let socket = UdpSocket::bind(wildcard)?;
+    socket.connect(destination)?;
+    Ok(socket.local_addr()?.ip())
 }
 
 /// Returns the node IP for a cluster whose primary IP family is IPv6.
@@ -60,14 +71,11 @@ pub fn node_ipv6() -> Option<IpAddr> {
 
 /// Returns the source address of the default IPv6 route, else the first routable IPv6 address. Sends no packets.
 pub fn find_node_ipv6() -> Option<IpAddr> {
-    let routed = || {
-        let socket = UdpSocket::bind("[::]:0")?;
-        socket.connect("[2001:db8:ffff::1]:9")?;
-        socket.local_addr()
-    };
     let host = HostNetwork::read().ok()?;
-    let routed = routed().ok().map(|address| address.ip()).filter(|address| host.has(*address));
-    routed.or_else(|| host.first_ipv6_address().map(IpAddr::V6))
+    match route_source("[::]:0", "[2001:db8:ffff::1]:9") {
+        Ok(address) if host.has(address) => Some(address),
+        _ => host.first_ipv6_address().map(IpAddr::V6),
+    }
 }
 
 /// Polls `read` and publishes changes until all receivers are dropped. `read` must be quick. If it returns
@@ -98,10 +106,11 @@ pub fn networks_within(ranges: Vec<IpNet>) -> watch::Receiver<Vec<IpNet>> {
 
 /// Returns the default data directory: `/var/lib/kube` for root, otherwise `~/.local/share/kube`.
 pub fn default_data_dir() -> PathBuf {
-    match (is_root() && !kube_shared_transport::host_network::is_separate(), std::env::var_os("HOME")) {
-        (false, Some(home)) => PathBuf::from(home).join(".local/share/kube"),
-        _ => PathBuf::from("/var/lib/kube"),
+    let is_host_root = is_root() && !kube_shared_transport::host_network::is_separate();
+    if !is_host_root && let Some(home) = std::env::var_os("HOME") {
+        return PathBuf::from(home).join(".local/share/kube");
     }
+    PathBuf::from("/var/lib/kube")
 }
 
 /// Makes a path from a flag absolute, expanding a leading `~`.

@@ -7,6 +7,7 @@ use rustls::crypto::CryptoProvider;
 ///
 /// ring's provider prefers P-384, which costs a server several times the CPU when all nodes reconnect.
 pub fn install_tls_provider() {
+    // The only error is that a provider is installed already.
     let _ = with_p384_last(kube_shared_transport::crypto_provider()).install_default();
 }
 

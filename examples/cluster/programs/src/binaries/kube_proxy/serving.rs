@@ -19,13 +19,9 @@ use serde_json::json;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::network::health::plain::{self, not_found, respond};
-use crate::network::health::{metrics, zpages};
+use crate::network::health::{TextResponse, metrics, plain, zpages};
 
 type StatusCodeCounters = Family<[(&'static str, &'static str); 1], Counter>;
-
-const TEXT: &str = "text/plain; charset=utf-8";
-const JSON: &str = "application/json";
 
 /// The health and metrics servers of kube-proxy.
 #[expect(missing_debug_implementations, reason = "no public API")]
@@ -45,8 +41,6 @@ struct HealthHandlerState {
     healthz: StatusCodeCounters,
     livez: StatusCodeCounters,
 }
-
-type TextResponse = (StatusCode, &'static str, String);
 
 impl HealthAndMetricsServers {
     /// Creates the servers for the addresses in `settings`.
@@ -104,7 +98,7 @@ impl HealthAndMetricsServers {
             {
                 return page;
             }
-            respond(handler(&state, request.uri().path()))
+            handler(&state, request.uri().path()).into_http()
         });
 
         match serving.await {
@@ -130,7 +124,7 @@ impl HealthHandlerState {
         let (is_ok, counters) = match path {
             "/healthz" => (is_proxy_healthy && is_node_eligible, &self.healthz),
             "/livez" => (is_proxy_healthy, &self.livez),
-            _ => return not_found(),
+            _ => return TextResponse::not_found(),
         };
 
         let (code, label) =
@@ -158,7 +152,7 @@ impl HealthHandlerState {
         if path == "/healthz" {
             body["nodeEligible"] = json!(is_node_eligible);
         }
-        (code, JSON, body.to_string())
+        TextResponse::json(code, body.to_string())
     }
 
     /// Answers the requests to the metrics port that depend on the `Accept` header.
@@ -166,16 +160,15 @@ impl HealthHandlerState {
         if request.uri().path() != "/metrics" {
             return zpages::respond(Some(pages), request).map(|page| page.map(Full::from));
         }
-        let page = metrics::render(&self.registry, Some(pages), request);
-        Some(respond((StatusCode::OK, page.content_type, page.body)))
+        Some(metrics::render(&self.registry, Some(pages), request).into_http())
     }
 
     fn handle_metrics(&self, path: &str) -> TextResponse {
         match path {
-            "/healthz" => (StatusCode::OK, TEXT, "ok".into()),
-            "/proxyMode" => (StatusCode::OK, TEXT, self.mode.into()),
-            "/configz" => (StatusCode::OK, JSON, self.config.clone()),
-            _ => not_found(),
+            "/healthz" => TextResponse::plain(StatusCode::OK, "ok"),
+            "/proxyMode" => TextResponse::plain(StatusCode::OK, self.mode),
+            "/configz" => TextResponse::json(StatusCode::OK, self.config.clone()),
+            _ => TextResponse::not_found(),
         }
     }
 }

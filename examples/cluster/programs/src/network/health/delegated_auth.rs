@@ -11,6 +11,8 @@ use kube::api::{Api, PostParams};
 use kube_api::serve::ClientCertificate;
 use kube_ctrl_informer::Field;
 
+use super::TextResponse;
+
 /// Authenticates requests with TokenReview and authorizes them with SubjectAccessReview.
 #[derive(Clone)]
 pub struct DelegatedAuth {
@@ -61,34 +63,39 @@ impl DelegatedAuth {
         Self { client_ca: Some(client_ca.into()), ..self }
     }
 
-    /// Authenticates and authorizes a request. Returns the status code and message if it is denied.
-    pub(crate) async fn authorize<B>(&self, request: &Request<B>) -> Result<(), (StatusCode, String)> {
+    /// Authenticates and authorizes a request. Returns the response for the client if it is denied.
+    pub(crate) async fn authorize<B>(&self, request: &Request<B>) -> Result<(), TextResponse> {
         let path = request.uri().path();
         if self.is_always_allowed(path) {
             return Ok(());
         }
 
-        let unavailable = |error: kube::Error| (StatusCode::INTERNAL_SERVER_ERROR, error.to_string());
-        let header = request.headers().get(AUTHORIZATION).and_then(|value| value.to_str().ok());
-        let token = header.and_then(|value| value.strip_prefix("Bearer "));
+        let Some(user) = self.authenticate(request).await.map_err(review_failed)? else {
+            return Err(TextResponse::plain(StatusCode::UNAUTHORIZED, "Unauthorized"));
+        };
+
+        let name = user.username.clone().unwrap_or_default();
+        if !self.can_get(user, path).await.map_err(review_failed)? {
+            let message = format!("forbidden: User {name:?} cannot get path {path:?}");
+            return Err(TextResponse::plain(StatusCode::FORBIDDEN, message));
+        }
+        Ok(())
+    }
+
+    /// Returns the request's user, or `None` if its token is rejected.
+    async fn authenticate<B>(&self, request: &Request<B>) -> kube::Result<Option<UserInfo>> {
         // Client certificates are ignored unless a client CA is configured, because the TLS layer then checks
         // them only against the serving CA, which is not trusted to identify users.
-        let certificate =
-            request.extensions().get::<ClientCertificate>().filter(|_| self.client_ca.is_some());
-        let user = match (certificate, token) {
-            (Some(certificate), _) => certificate_user(certificate),
-            (None, Some(token)) => {
-                let unauthorized = || (StatusCode::UNAUTHORIZED, "Unauthorized".to_owned());
-                self.authenticate_token(token).await.map_err(unavailable)?.ok_or_else(unauthorized)?
-            }
-            (None, None) => anonymous(),
-        };
-        let name = user.username.clone().unwrap_or_default();
-        match self.can_get(user, path).await.map_err(unavailable)? {
-            true => Ok(()),
-            false => {
-                Err((StatusCode::FORBIDDEN, format!("forbidden: User {name:?} cannot get path {path:?}")))
-            }
+        if self.client_ca.is_some()
+            && let Some(certificate) = request.extensions().get::<ClientCertificate>()
+        {
+            return Ok(Some(certificate_user(certificate)));
+        }
+
+        let header = request.headers().get(AUTHORIZATION).and_then(|value| value.to_str().ok());
+        match header.and_then(|value| value.strip_prefix("Bearer ")) {
+            Some(token) => self.authenticate_token(token).await,
+            None => Ok(Some(anonymous())),
         }
     }
 
@@ -97,7 +104,7 @@ impl DelegatedAuth {
         let spec = TokenReviewSpec { token: Field::of(token.to_owned()), ..TokenReviewSpec::default() };
         let review = TokenReview { spec, ..TokenReview::default() };
         let status = reviews.create(&PostParams::default(), &review).await?.status.unwrap_or_default();
-        Ok(status.user.filter(|_| status.authenticated == Some(true)))
+        if status.authenticated == Some(true) { Ok(status.user) } else { Ok(None) }
     }
 
     async fn can_get(&self, user: UserInfo, path: &str) -> kube::Result<bool> {
@@ -115,6 +122,10 @@ impl DelegatedAuth {
         let response = reviews.create(&PostParams::default(), &review).await?;
         Ok(response.status.is_some_and(|status| status.allowed))
     }
+}
+
+fn review_failed(error: kube::Error) -> TextResponse {
+    TextResponse::plain(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
 }
 
 fn certificate_user(certificate: &ClientCertificate) -> UserInfo {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Request, Response, StatusCode};
+use http::{Request, Response};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -17,23 +17,27 @@ use prometheus_client::registry::Registry;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
-use super::{TEXT, TextResponse, metrics, warn_not_serving};
+use super::{TextResponse, metrics, warn_not_serving};
 
 /// The maximum number of concurrent connections per listener.
 const MAX_CONNECTIONS: usize = 128;
 const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// The longest time for which a connection holds one of the [`MAX_CONNECTIONS`] slots.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(20);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Serves `/metrics` without authentication. Only logs a warning if the port is in use.
 pub async fn serve_metrics(address: SocketAddr, registry: Registry) {
-    let handler = move |request: &Request<Incoming>| {
+    let serving = serve(address, move |request| {
         if request.uri().path() != "/metrics" {
-            return respond(not_found());
+            return TextResponse::not_found().into_http();
         }
-        let page = metrics::render(&registry, None, request);
-        respond((StatusCode::OK, page.content_type, page.body))
-    };
+        metrics::render(&registry, None, request).into_http()
+    });
 
-    serve(address, handler).await.unwrap_or_else(warn_not_serving);
+    if let Err(error) = serving.await {
+        warn_not_serving(error);
+    }
 }
 
 /// Serves until the future is dropped. Port 0 disables the server.
@@ -52,7 +56,8 @@ pub(crate) async fn serve(
     loop {
         let slot = slots.clone().acquire_owned().await?;
         let Ok((stream, _)) = listener.accept().await else {
-            tokio::time::sleep(HEADER_READ_TIMEOUT / 100).await;
+            // An error such as a lack of file descriptors would repeat at once.
+            tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             continue;
         };
 
@@ -61,27 +66,11 @@ pub(crate) async fn serve(
             let service = service_fn(|request| std::future::ready(Ok::<_, Infallible>(handler(&request))));
             let mut server = http1::Builder::new();
             server.keep_alive(false).timer(TokioTimer::new()).header_read_timeout(HEADER_READ_TIMEOUT);
-            _ = tokio::time::timeout(
-                HEADER_READ_TIMEOUT * 2,
-                server.serve_connection(TokioIo::new(stream), service),
-            )
-            .await;
+
+            // A connection that fails or times out concerns only its client.
+            let connection = server.serve_connection(TokioIo::new(stream), service);
+            let _ = tokio::time::timeout(CONNECTION_TIMEOUT, connection).await;
             drop(slot);
         });
     }
-}
-
-pub(crate) fn respond(
-    (status, content_type, body): (StatusCode, &'static str, impl Into<Bytes>),
-) -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::new(body.into()));
-    *response.status_mut() = status;
-    let headers = response.headers_mut();
-    headers.insert(http::header::CONTENT_TYPE, http::HeaderValue::from_static(content_type));
-    headers.insert(http::header::X_CONTENT_TYPE_OPTIONS, http::HeaderValue::from_static("nosniff"));
-    response
-}
-
-pub(crate) fn not_found() -> TextResponse {
-    (StatusCode::NOT_FOUND, TEXT, "404 page not found\n".into())
 }

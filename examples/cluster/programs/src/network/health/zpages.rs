@@ -30,14 +30,21 @@ pub(crate) fn record_program(command: &Command, matches: &ArgMatches) {
 
 /// Records a component's flags with their defaults. Hidden flags have no effect, and count only if they are set.
 pub(crate) fn record(component: &str, command: &Command, matches: &ArgMatches) {
-    let flag = |arg: &Arg| {
-        let values = matches.try_get_raw(arg.get_id().as_str()).ok().flatten();
-        let is_shown = values.is_some() || !arg.is_hide_set();
-        let values: Vec<_> = values.into_iter().flatten().map(std::ffi::OsStr::to_string_lossy).collect();
-        Some((arg.get_long().filter(|_| is_shown)?.to_owned(), values.join(",")))
-    };
-    let flags = command.get_arguments().filter_map(flag).collect();
+    let flags = command.get_arguments().filter_map(|arg| name_and_value(arg, matches)).collect();
     FLAGS.lock().unwrap_or_else(PoisonError::into_inner).insert(component.to_owned(), flags);
+}
+
+/// Returns a flag's entry in `/flagz`, or `None` if it is not listed.
+fn name_and_value(arg: &Arg, matches: &ArgMatches) -> Option<(String, String)> {
+    let name = arg.get_long()?.to_owned();
+    match matches.try_get_raw(arg.get_id().as_str()) {
+        Ok(Some(values)) => {
+            let values: Vec<_> = values.map(std::ffi::OsStr::to_string_lossy).collect();
+            Some((name, values.join(",")))
+        }
+        _ if arg.is_hide_set() => None,
+        _ => Some((name, String::new())),
+    }
 }
 
 /// Records that a component's configuration turns a feature gate off.

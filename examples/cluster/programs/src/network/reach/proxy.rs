@@ -44,15 +44,17 @@ pub(crate) fn install() {
 
 /// Bypasses the proxy for the cluster's CIDRs and for the current addresses of its other nodes.
 pub fn bypass(ranges: Vec<IpNet>, mut machines: watch::Receiver<Vec<IpAddr>>) {
-    let set = move |machines: &[IpAddr]| {
-        proxies().set_cluster_networks(machines.iter().copied().map(IpNet::from).chain(ranges.clone()))
-    };
-    set(&machines.borrow_and_update());
+    set_bypassed_networks(&ranges, &machines.borrow_and_update());
     tokio::spawn(async move {
         while machines.changed().await.is_ok() {
-            set(&machines.borrow_and_update());
+            set_bypassed_networks(&ranges, &machines.borrow_and_update());
         }
     });
+}
+
+fn set_bypassed_networks(ranges: &[IpNet], machines: &[IpAddr]) {
+    let machines = machines.iter().copied().map(IpNet::from);
+    proxies().set_cluster_networks(machines.chain(ranges.iter().copied()));
 }
 
 /// Bypasses the proxy for the names of Services and pods in the cluster's domain.
@@ -63,13 +65,21 @@ pub fn bypass_domain(domain: &str) {
 /// Returns the proxy environment variables for a component in a container, with `ranges` added to `NO_PROXY`.
 /// Empty if no proxy is set.
 pub fn variables<const N: usize>(ranges: [&str; N]) -> Vec<(&'static str, String)> {
-    let read = |name: &str| {
-        [name.to_owned(), name.to_lowercase()]
-            .iter()
-            .find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
-    };
-    let no_proxy = Vec::from_iter(read("NO_PROXY").into_iter().chain(ranges.map(str::to_owned))).join(",");
-    read("HTTPS_PROXY").map(|proxy| vec![("HTTPS_PROXY", proxy), ("NO_PROXY", no_proxy)]).unwrap_or_default()
+    let Some(proxy) = read_variable("HTTPS_PROXY") else { return Vec::new() };
+
+    let mut no_proxy = Vec::new();
+    if let Some(inherited) = read_variable("NO_PROXY") {
+        no_proxy.push(inherited);
+    }
+    no_proxy.extend(ranges.map(str::to_owned));
+
+    vec![("HTTPS_PROXY", proxy), ("NO_PROXY", no_proxy.join(","))]
+}
+
+/// Reads an environment variable, or else its lower-case form. An empty one counts as unset.
+fn read_variable(name: &str) -> Option<String> {
+    let non_empty = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+    non_empty(name).or_else(|| non_empty(&name.to_lowercase()))
 }
 
 /// The route to an API server.
@@ -102,7 +112,10 @@ impl ProxyRoute {
         explain: impl Fn(BoxError) -> BoxError + Clone + Send + 'static,
     ) -> kube::Result<Client> {
         // The routes through a proxy have connect timeouts of their own.
-        let connect_timeout = config.connect_timeout.filter(|_| matches!(self, Self::Direct));
+        let connect_timeout = match self {
+            Self::Direct => config.connect_timeout,
+            Self::Always(_) | Self::Fallback(_) => None,
+        };
         let connector = service_fn(move |server| {
             self.clone().connect(server).map(|stream| stream.map(TokioIo::new)).boxed()
         });

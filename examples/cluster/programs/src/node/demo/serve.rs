@@ -1,3 +1,5 @@
+//! The demo image's entry point, a small HTTP server.
+
 use std::convert::Infallible;
 use std::path::Path;
 
@@ -52,17 +54,21 @@ async fn serve_connection(stream: TcpStream) {
 }
 
 fn handle_request(path: &str) -> Response<Full<Bytes>> {
-    let status_unless_exists =
-        |file: &str| if Path::new(file).exists() { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::OK };
     let (status, text) = match path {
         "/" => (StatusCode::OK, format!("{}\n", pod_name())),
-        "/healthz" => (status_unless_exists("/tmp/unhealthy"), String::new()),
-        "/readyz" => (status_unless_exists("/tmp/unready"), String::new()),
+        "/healthz" => (probe_status("/tmp/unhealthy"), String::new()),
+        "/readyz" => (probe_status("/tmp/unready"), String::new()),
         _ => (StatusCode::NOT_FOUND, "not found\n".into()),
     };
+
     let mut response = Response::new(Full::from(text));
     *response.status_mut() = status;
     response
+}
+
+/// Returns the status for a probe that fails while `marker_file` exists.
+fn probe_status(marker_file: &str) -> StatusCode {
+    if Path::new(marker_file).exists() { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::OK }
 }
 
 /// Returns the hostname, which is the pod's name.

@@ -1,26 +1,37 @@
+//! The demo image's `sh`, and its builtins as executables. `deno_task_shell` interprets the lines.
+
 use std::collections::HashMap;
 use std::io::{BufRead, IsTerminal, Write};
 
 use super::tools::print_error;
 
+/// The exit code for a wrong command line or a syntax error.
+const EXIT_USAGE: i32 = 2;
+
 /// Runs `sh -c LINE`, `sh < FILE` or an interactive prompt. Each line runs separately, so `cd` and `export`
 /// do not persist.
 pub(super) fn main(arguments: &[String]) -> i32 {
-    match (arguments.get(1).map(String::as_str), arguments.get(2)) {
-        (Some("-c"), Some(line)) => run(line),
-        (None, _) => read_lines(),
+    match arguments {
+        [] | [_] => read_lines(),
+        [_, flag, line, ..] if flag == "-c" => run(line),
         _ => {
             print_error("usage: sh [-c LINE]");
-            2
+            EXIT_USAGE
         }
     }
 }
 
 /// Runs a shell builtin, such as `cat`, that was invoked as an executable.
 pub(super) fn builtin(arguments: &[String]) -> i32 {
-    let name = arguments.first().map(|path| path.rsplit('/').next().unwrap_or(path)).unwrap_or_default();
-    let quoted = arguments.iter().skip(1).map(|a| format!(" '{}'", a.replace('\'', r"'\''")));
-    run(&std::iter::once(name.to_owned()).chain(quoted).collect::<String>())
+    let program = arguments.first().map_or("", String::as_str);
+    let mut line = program.rsplit('/').next().unwrap_or(program).to_owned();
+
+    // The arguments are quoted, so that the shell does not split or expand them again.
+    for argument in arguments.iter().skip(1) {
+        let escaped = argument.replace('\'', r"'\''");
+        line.push_str(&format!(" '{escaped}'"));
+    }
+    run(&line)
 }
 
 fn run(line: &str) -> i32 {
@@ -28,40 +39,47 @@ fn run(line: &str) -> i32 {
         Ok(list) => list,
         Err(error) => {
             print_error(&format!("sh: {error:#}"));
-            return 2;
+            return EXIT_USAGE;
         }
     };
+
     let directory = std::env::current_dir().unwrap_or_else(|_| "/".into());
-    let done = deno_task_shell::execute(
+    let execution = deno_task_shell::execute(
         list,
         std::env::vars_os().collect(),
         directory,
         HashMap::new(),
         deno_task_shell::KillSignal::default(),
     );
-    super::block_on(done).unwrap_or(1)
+    super::block_on(execution).unwrap_or(1)
 }
 
+/// Runs the lines of standard input until its end or `exit`, and returns the last exit code.
 fn read_lines() -> i32 {
-    let prompt = std::io::stdin().is_terminal();
-    let mut code = 0;
+    let is_interactive = std::io::stdin().is_terminal();
+    let mut last_code = 0;
+
     loop {
-        if prompt {
-            let mut out = std::io::stdout();
-            let _ = out.write_all(b"$ ").and_then(|()| out.flush());
+        if is_interactive {
+            // The commands work without a prompt too.
+            let mut stdout = std::io::stdout();
+            let _ = stdout.write_all(b"$ ").and_then(|()| stdout.flush());
         }
+
         let mut line = String::new();
-        match std::io::stdin().lock().read_line(&mut line) {
-            Ok(n) if n > 0 => {}
-            _ => return code,
+        let Ok(1..) = std::io::stdin().lock().read_line(&mut line) else { return last_code };
+
+        let line = line.trim();
+        if line == "exit" {
+            return last_code;
         }
-        match line.trim() {
-            "" => {}
-            "exit" => return code,
-            line => match line.strip_prefix("exit ").and_then(|code| code.trim().parse().ok()) {
-                Some(code) => return code,
-                None => code = run(line),
-            },
+        if let Some(argument) = line.strip_prefix("exit ")
+            && let Ok(code) = argument.trim().parse()
+        {
+            return code;
+        }
+        if !line.is_empty() {
+            last_code = run(line);
         }
     }
 }

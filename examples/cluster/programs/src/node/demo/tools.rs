@@ -5,8 +5,11 @@ use std::time::Duration;
 
 use http_body_util::BodyExt;
 use hyper_util::rt::TokioIo;
+use tokio::net::TcpStream;
 
 use crate::output::stdio;
+
+const GET_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) fn print_line(line: &str) {
     print(&format!("{line}\n"));
@@ -30,8 +33,9 @@ pub(super) fn print_error(line: &str) {
 }
 
 pub(super) fn env(_: &[String]) -> i32 {
-    std::env::vars_os()
-        .for_each(|(key, value)| print_line(&format!("{}={}", key.display(), value.display())));
+    for (key, value) in std::env::vars_os() {
+        print_line(&format!("{}={}", key.display(), value.display()));
+    }
     0
 }
 
@@ -42,27 +46,36 @@ pub(super) fn date(_: &[String]) -> i32 {
 
 /// Prints a numbered line every second (or every `tick SECONDS`), for trying `kubectl logs -f`.
 pub(super) fn tick(arguments: &[String]) -> i32 {
-    let seconds = arguments.get(1).and_then(|s| s.parse().ok()).unwrap_or(1.0_f64);
+    let seconds: f64 = arguments.get(1).and_then(|text| text.parse().ok()).unwrap_or(1.0);
+    let interval = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX);
+
     let ticking = async {
-        for n in 1..=u64::MAX {
-            print_line(&format!("tick {n} {}", now()));
-            tokio::time::sleep(Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX)).await;
+        for count in 1..=u64::MAX {
+            print_line(&format!("tick {count} {}", now()));
+            tokio::time::sleep(interval).await;
         }
     };
-    super::block_on(ticking).map_or(1, |()| 0)
+    if super::block_on(ticking).is_ok() { 0 } else { 1 }
 }
 
+/// Lists the given directories, or the current one. Options are ignored.
 pub(super) fn ls(arguments: &[String]) -> i32 {
-    let paths =
-        arguments.get(1..).filter(|paths| !paths.is_empty()).map_or(vec![".".to_owned()], <[_]>::to_vec);
+    let mut paths: Vec<&str> = arguments.iter().skip(1).map(String::as_str).collect();
+    if paths.is_empty() {
+        paths.push(".");
+    }
+    paths.retain(|path| !path.starts_with('-'));
+
     let mut code = 0;
-    for path in paths.iter().filter(|path| !path.starts_with('-')) {
+    for path in paths {
         match std::fs::read_dir(path) {
             Ok(entries) => {
                 let mut names: Vec<_> =
-                    entries.flatten().map(|e| e.file_name().display().to_string()).collect();
+                    entries.flatten().map(|entry| entry.file_name().display().to_string()).collect();
                 names.sort();
-                names.iter().for_each(|name| print_line(name));
+                for name in &names {
+                    print_line(name);
+                }
             }
             Err(error) if error.kind() == ErrorKind::NotADirectory => print_line(path),
             Err(error) => {
@@ -80,35 +93,39 @@ pub(super) fn get(arguments: &[String]) -> i32 {
         print_error("usage: get http://HOST[:PORT]/PATH");
         return 2;
     };
-    let fetched = super::block_on(async { tokio::time::timeout(Duration::from_secs(10), fetch(url)).await });
-    match fetched {
-        Ok(Ok(Ok(body))) => {
+
+    match fetch_with_timeout(url) {
+        Ok(body) => {
             print(&body);
             0
         }
-        Ok(Ok(Err(error))) => failed(url, &error.to_string()),
-        Ok(Err(_)) => failed(url, "timed out"),
-        Err(error) => failed(url, &error.to_string()),
+        Err(error) => {
+            print_error(&format!("get: {url}: {error}"));
+            1
+        }
     }
 }
 
-fn failed(url: &str, reason: &str) -> i32 {
-    print_error(&format!("get: {url}: {reason}"));
-    1
+fn fetch_with_timeout(url: &str) -> Result<String, Box<dyn std::error::Error>> {
+    match super::block_on(async { tokio::time::timeout(GET_TIMEOUT, fetch(url)).await })? {
+        Ok(fetched) => fetched,
+        Err(_elapsed) => Err("timed out".into()),
+    }
 }
 
 async fn fetch(url: &str) -> Result<String, Box<dyn std::error::Error>> {
-    let full = if url.contains("://") { url.to_owned() } else { format!("http://{url}/") };
-    let uri: http::Uri = full.parse()?;
+    let url = if url.contains("://") { url.to_owned() } else { format!("http://{url}/") };
+    let uri: http::Uri = url.parse()?;
     let authority = uri.authority().ok_or("no host")?;
-    let stream = tokio::net::TcpStream::connect((
-        authority.host().trim_matches(['[', ']']),
-        authority.port_u16().unwrap_or(80),
-    ))
-    .await?;
+
+    // Only in a URL is an IPv6 address in brackets.
+    let host = authority.host().trim_matches(['[', ']']);
+    let port = authority.port_u16().unwrap_or(80);
+    let stream = TcpStream::connect((host, port)).await?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     tokio::task::spawn_local(connection);
-    let path = uri.path_and_query().map_or("/", |p| p.as_str());
+
+    let path = uri.path_and_query().map_or("/", |path| path.as_str());
     let request = http::Request::get(path).header("host", authority.as_str()).body(String::new())?;
     let body = sender.send_request(request).await?.into_body().collect().await?.to_bytes();
     Ok(String::from_utf8_lossy(&body).into_owned())

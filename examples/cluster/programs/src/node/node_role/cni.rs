@@ -53,8 +53,9 @@ impl CniOptions {
 
 /// Returns `options`, with unset ones taken from `earlier`. Turning off what `earlier` has on discards it.
 pub fn merge(options: &CniOptions, earlier: CniOptions) -> CniOptions {
-    let is_reverted = if earlier.is_chaining() { options.cni_chaining } else { options.cni } == Some(false);
-    let earlier = if is_reverted { CniOptions::default() } else { earlier };
+    let mode_flag = if earlier.is_chaining() { options.cni_chaining } else { options.cni };
+    let earlier = if mode_flag == Some(false) { CniOptions::default() } else { earlier };
+
     CniOptions {
         cni: options.cni.or(earlier.cni),
         cni_conf_dir: options.cni_conf_dir.clone().or(earlier.cni_conf_dir),
@@ -81,11 +82,12 @@ pub fn check(options: &CniOptions) -> Result<(), Failure> {
 
 /// Rejects CNI settings when this process will not run any plugins.
 pub(crate) fn reject_settings(options: &CniOptions, reason: &str) -> Result<(), Failure> {
-    let cni_chaining = options.cni_chaining.filter(|is_on| !is_on);
-    match *options == (CniOptions { cni: options.cni, cni_chaining, ..CniOptions::default() }) {
-        true => Ok(()),
-        false => Err(format!("--cni-conf-dir, --cni-bin-dir and the other --cni-* flags {reason}").into()),
+    let without_settings =
+        CniOptions { cni: options.cni, cni_chaining: options.cni_chaining, ..CniOptions::default() };
+    if options.is_chaining() || *options != without_settings {
+        return Err(format!("--cni-conf-dir, --cni-bin-dir and the other --cni-* flags {reason}").into());
     }
+    Ok(())
 }
 
 /// Selects the pod network for the embedded runtime in `dir`. `built_in` is that directory's built-in network.
@@ -132,12 +134,11 @@ async fn checked_plugins(options: &CniOptions, dir: &Path) -> Result<CniNetwork,
     let plugins = CniNetwork::new(config(options, dir))?;
     check(options)?;
 
+    // An unreadable file counts as missing, because this start replaces or removes it.
     let saved = json_file::read::<CniOptions>(&dir.join(SAVED_FLAGS_FILE)).ok().flatten().unwrap_or_default();
-    let (flag, is_kept) = match saved.is_chaining() {
-        true => ("--cni-chaining", options.is_chaining()),
-        false => ("--cni", options.is_on()),
-    };
-    if !is_kept && plugins.has_pods().await? {
+    let keeps_mode = if saved.is_chaining() { options.is_chaining() } else { options.is_on() };
+    if !keeps_mode && plugins.has_pods().await? {
+        let flag = if saved.is_chaining() { "--cni-chaining" } else { "--cni" };
         return Err(format!("this node has pods on a CNI network: add {flag}, {REMEDY}").into());
     }
     Ok(plugins)
@@ -146,16 +147,19 @@ async fn checked_plugins(options: &CniOptions, dir: &Path) -> Result<CniNetwork,
 /// Returns the settings with which the embedded runtime in `dir` runs plugins.
 pub fn config(options: &CniOptions, dir: &Path) -> CniConfig {
     let mut config = CniConfig::new(dir.join(CNI_CACHE_DIR));
-    config.conf_dir = options.cni_conf_dir.clone().unwrap_or(config.conf_dir);
+    if let Some(conf_dir) = &options.cni_conf_dir {
+        config.conf_dir.clone_from(conf_dir);
+    }
     if !options.cni_bin_dir.is_empty() {
         config.bin_dirs.clone_from(&options.cni_bin_dir);
     }
-    config.plugin_timeout =
-        options.cni_timeout.map_or(config.plugin_timeout, |seconds| Duration::from_secs(seconds.into()));
+    if let Some(seconds) = options.cni_timeout {
+        config.plugin_timeout = Duration::from_secs(seconds.into());
+    }
     config
 }
 
-/// Returns the directory in which plugins get the network namespaces of the pods in `dir`, unless that is `dir`.
+/// Returns the directory for the pods' network namespaces if CNI plugins are in use. Otherwise they stay in `dir`.
 pub(super) fn netns_dir(dir: &Path) -> Result<Option<PathBuf>, Failure> {
     let saved = json_file::read::<CniOptions>(&dir.join(SAVED_FLAGS_FILE))?;
     Ok(saved.map(|_| NETNS_DIR.into()))

@@ -28,13 +28,19 @@ pub fn server(dir: &Path, runtime: &EmbeddedRuntime) -> CriServer {
 /// serves until it is dropped.
 pub async fn listen(dir: &Path, server: CriServer) -> Result<BoxFuture<'static, ()>, Failure> {
     let socket = bind(dir).map_err(|error| format!("listen on {}: {error}", dir.join(SOCKET).display()))?;
-    let loopback =
-        [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()].map(|ip| SocketAddr::new(ip, 0));
-    let streams = TcpListener::bind(&loopback[..]).await;
-    let streams = streams.map_err(|error| format!("listen on loopback for CRI streams: {error}"))?;
+
+    // The second address is tried only if the first cannot be bound.
+    let loopback = [
+        SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0),
+        SocketAddr::new(IpAddr::V6(Ipv6Addr::LOCALHOST), 0),
+    ];
+    let streams = TcpListener::bind(&loopback[..])
+        .await
+        .map_err(|error| format!("listen on loopback for CRI streams: {error}"))?;
+
     Ok(Box::pin(async move {
         if let Err(error) = server.serve(socket, streams, CancellationToken::new()).await {
-            tracing::error!(%error, "CRI server failed");
+            tracing::error!(%error, "the CRI server failed; {SOCKET} is not served until a restart");
         }
     }))
 }

@@ -81,8 +81,11 @@ pub async fn open_without_cri(
     let runtime = super::open_embedded(dir, network).await?;
     let store = kube_node::internal::image_store(&runtime);
     store.set_registry_access(access);
+
     let serving = server::listen(dir, runtime.images(), Some(store.clone()))?;
+    // Queued archives are loaded before any pod can start from an image that they replace.
     queue::drain(dir, store).await?;
+
     let pruning = prune_periodically(dir.to_owned(), runtime.images());
     let work = join3(import_dir.watch(store), serving, pruning).map(drop).boxed();
     Ok((runtime, work))
@@ -135,7 +138,12 @@ pub fn credential_providers(options: &ImageOptions) -> Result<CredentialProvider
             (Some(config), Some(bin_dir)) => CredentialProviders::load(config, bin_dir)?,
             _ => CredentialProviders::default(),
         };
-    Ok(providers.with_docker_config_in(std::env::home_dir().into_iter().chain(["/".into()])))
+
+    let docker_config_dirs = match std::env::home_dir() {
+        Some(home) => vec![home, PathBuf::from("/")],
+        None => vec![PathBuf::from("/")],
+    };
+    Ok(providers.with_docker_config_in(docker_config_dirs))
 }
 
 /// Deletes the layers that no image and no container uses, such as those of an earlier binary.

@@ -7,7 +7,7 @@ use kube_cluster_compose::Failure;
 use kube_store::internal::Format;
 
 use super::listing::{Listing, generated_names, lockout_error, names};
-use super::{DataDirRecord, Origin, PathHistory, layout};
+use super::{DataDirRecord, Origin, layout};
 use crate::failure;
 use crate::failure::about;
 use crate::storage::dir_lock::StateDir;
@@ -32,7 +32,7 @@ impl DataDir {
         }
 
         let is_ours = DataDirRecord::read(path).is_some() || is_from_earlier_release(path);
-        let unclaimed = (!is_ours).then(|| Listing::read(path));
+        let unclaimed = if is_ours { None } else { Some(Listing::read(path)) };
         Ok(Self { path: path.to_owned(), entries: names(path), unclaimed })
     }
 
@@ -103,10 +103,9 @@ impl DataDir {
     /// Records the cluster's entries that have appeared since the inspection. Without that, they are still
     /// recognized by their format.
     pub fn record_created(&self) {
-        let is_private =
-            |name: &String| layout::is_file_name(name) || layout::PRIVATE_DIRS.contains(&&**name);
-        let created =
-            names(&self.path).into_iter().filter(is_private).filter(|name| !self.entries.contains(name));
+        let mut created = names(&self.path);
+        created.retain(|name| layout::is_file_name(name) || layout::PRIVATE_DIRS.contains(&name.as_str()));
+        created.retain(|name| !self.entries.contains(name));
 
         if let Err(error) = DataDirRecord::update(&self.path, |record| record.created.extend(created)) {
             tracing::debug!(%error, "failed to record the created entries");
@@ -114,18 +113,15 @@ impl DataDir {
     }
 
     fn new_record(&self) -> DataDirRecord {
-        let found = self.unclaimed.iter().flat_map(|listing| listing.generated.iter().chain(&listing.dirs));
-        let mut history = PathHistory::default();
-        if !self.is_ours() {
-            history.origin = Origin::Creation;
-        }
+        let mut record = DataDirRecord { id: uuid::Uuid::new_v4().to_string(), ..DataDirRecord::default() };
 
-        DataDirRecord {
-            id: uuid::Uuid::new_v4().to_string(),
-            history,
-            preexisting: found.filter(|path| *path != layout::LOCK_FILE).cloned().collect(),
-            ..DataDirRecord::default()
+        // Before the first start, whatever looks like the cluster's was provided by the user.
+        if let Some(listing) = &self.unclaimed {
+            let found = listing.generated.iter().chain(&listing.dirs);
+            record.preexisting = found.filter(|path| *path != layout::LOCK_FILE).cloned().collect();
+            record.history.origin = Origin::Creation;
         }
+        record
     }
 }
 
@@ -136,17 +132,16 @@ pub fn is_disk_full(error: &Failure) -> bool {
 }
 
 fn is_from_earlier_release(dir: &Path) -> bool {
-    let has = |name: &str| layout::has_own_format(dir, name);
-    let has_store = |name: &str, format| {
-        dir.join("pki/ca.crt").exists()
-            && Format::found_in(&dir.join(name)).is_ok_and(|all| all.contains(&format))
-    };
-
-    layout::IDENTIFYING_FILES.into_iter().any(has)
-        || has_store("store", Format::Log)
-        || has_store("rocksdb", Format::RocksDb)
-        || (has(layout::LOCK_FILE) && has_left_cluster(dir))
+    layout::IDENTIFYING_FILES.into_iter().any(|name| layout::has_own_format(dir, name))
+        || has_ca_and_store(dir, "store", Format::Log)
+        || has_ca_and_store(dir, "rocksdb", Format::RocksDb)
+        || (layout::has_own_format(dir, layout::LOCK_FILE) && has_left_cluster(dir))
         || has_used_certificates(dir)
+}
+
+fn has_ca_and_store(dir: &Path, store_dir: &str, format: Format) -> bool {
+    dir.join("pki/ca.crt").exists()
+        && Format::found_in(&dir.join(store_dir)).is_ok_and(|formats| formats.contains(&format))
 }
 
 /// Recognizes a directory of the first release that has neither a store nor images. Certificates alone prove

@@ -205,8 +205,9 @@ pub(super) fn is_recorded_volume(volumes: &Path, name: &str) -> bool {
 
 /// Whether the kubeconfig `name` is for the CA in this directory.
 pub(super) fn is_own_kubeconfig(root: &Path, name: &str) -> bool {
-    let ca = read_start(&root.join("pki/ca.crt")).filter(|ca| !ca.is_empty());
-    ca.zip(read_start(&root.join(name))).is_some_and(|(ca, config)| config.contains(&STANDARD.encode(ca)))
+    let Some(ca) = read_start(&root.join("pki/ca.crt")) else { return false };
+    let Some(kubeconfig) = read_start(&root.join(name)) else { return false };
+    !ca.is_empty() && kubeconfig.contains(&STANDARD.encode(ca))
 }
 
 /// Returns the start of a regular file.

@@ -11,6 +11,11 @@ use kube_store::internal::Format;
 use super::DataDir;
 use super::layout::{self, compile};
 
+const TAR_MAGIC: &[u8] = b"ustar";
+const TAR_MAGIC_OFFSET: usize = 257;
+const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
+const ZSTD_MAGIC: &[u8] = b"\x28\xb5\x2f\xfd";
+
 /// The content of a directory, as paths relative to it.
 #[derive(Debug, Default)]
 pub(super) struct Listing {
@@ -32,28 +37,18 @@ impl Listing {
     }
 
     fn add_dir(&mut self, root: &Path, dir: &str) {
-        let original_dir = layout::original_path(dir);
-        let generated = compile(layout::dir_pattern(original_dir).unwrap_or_default());
-        let has_own_format = |name: &str| match original_dir {
-            "" if dir.is_empty() => layout::has_own_format(root, name),
-            // A restore also sets damaged files aside.
-            "" => layout::is_file_name(name),
-            "volumes" => layout::is_recorded_volume(&root.join(dir), name),
-            _ => false,
-        };
+        let generated = compile(layout::dir_pattern(layout::original_path(dir)).unwrap_or_default());
 
         for name in names(&root.join(dir)) {
             let path = if dir.is_empty() { name.clone() } else { format!("{dir}/{name}") };
-            let original = Some(layout::original_name(&name)).filter(|name| !name.is_empty());
-            let is_own_dir = match layout::original_path(&path) {
-                "" => layout::is_set_aside_dir(root, &path),
-                original => layout::dir_pattern(original).is_some() && root.join(&path).is_dir(),
-            };
+            let original_name = layout::original_name(&name);
 
-            if is_own_dir {
+            if is_own_dir(root, &path) {
                 self.add_dir(root, &path);
                 self.dirs.push(path);
-            } else if original.is_some_and(|name| generated.is_match(name)) || has_own_format(&name) {
+            } else if (!original_name.is_empty() && generated.is_match(original_name))
+                || has_own_format(root, dir, &name)
+            {
                 self.generated.push(path);
             } else {
                 self.foreign.push(path);
@@ -63,37 +58,74 @@ impl Listing {
 
     /// Returns a path that the cluster has not written, in a place where it writes or deletes.
     pub(super) fn collision(&self, root: &Path) -> Option<&String> {
-        let is_reserved = |path: &&String| match path.split_once('/') {
-            Some((dir, _)) => !layout::PREPARABLE_DIRS.contains(&dir) && !layout::is_set_aside_dir(root, dir),
-            None => layout::is_file_name(path) || layout::dir_pattern(path).is_some(),
-        };
+        if let Some(path) = self.foreign.iter().find(|path| is_reserved(root, path)) {
+            return Some(path);
+        }
 
         // A file can have our format by chance, or be another cluster's. Every start creates the lock before those.
-        let has_lock = self.generated.iter().any(|path| path == layout::LOCK_FILE);
-        let is_lookalike = |path: &&String| match path.split_once('/') {
-            _ if has_lock => false,
-            Some((dir, _)) => dir == "manifests",
-            None if path.ends_with(".kubeconfig") => !layout::is_own_kubeconfig(root, path),
-            None => ["node.json", "version"].contains(&path.as_str()),
-        };
-
-        self.foreign.iter().find(is_reserved).or_else(|| self.generated.iter().find(is_lookalike))
+        if self.generated.iter().any(|path| path == layout::LOCK_FILE) {
+            return None;
+        }
+        self.generated.iter().find(|path| is_lookalike(root, path))
     }
 
     /// Returns the foreign paths that were not put there for the cluster.
     pub(super) fn unrelated(&self, root: &Path) -> Vec<&str> {
         let prepared = compile(layout::PREPARED);
         let configuration = compile(layout::CONFIGURATION);
-        let configs = ["config.yaml", "registries.yaml"].map(|name| layout::read_start(&root.join(name)));
+        let config_texts: Vec<String> = ["config.yaml", "registries.yaml"]
+            .into_iter()
+            .filter_map(|name| layout::read_start(&root.join(name)))
+            .collect();
 
-        let is_related = |path: &str| {
-            let is_referenced = |text: &String| configuration.is_match(path) || mentions(text, path);
-            prepared.is_match(path)
-                || configs.iter().flatten().any(is_referenced)
+        let mut unrelated = Vec::new();
+        for path in &self.foreign {
+            // Beside a configuration file, a file of a kind that it usually refers to needs no mention.
+            let is_related = prepared.is_match(path)
+                || config_texts.iter().any(|text| configuration.is_match(path) || mentions(text, path))
                 || (path.starts_with("images/") && is_image(&root.join(path)))
-                || is_own_output(&root.join(path))
-        };
-        self.foreign.iter().map(String::as_str).filter(|path| !is_related(path)).collect()
+                || is_own_output(&root.join(path));
+            if !is_related {
+                unrelated.push(path.as_str());
+            }
+        }
+        unrelated
+    }
+}
+
+/// Whether `path` is a directory that the cluster uses, or has set aside.
+fn is_own_dir(root: &Path, path: &str) -> bool {
+    match layout::original_path(path) {
+        "" => layout::is_set_aside_dir(root, path),
+        original => layout::dir_pattern(original).is_some() && root.join(path).is_dir(),
+    }
+}
+
+/// Whether the entry `name` of `dir` is the cluster's, although it is not among the generated names.
+fn has_own_format(root: &Path, dir: &str, name: &str) -> bool {
+    match layout::original_path(dir) {
+        "" if dir.is_empty() => layout::has_own_format(root, name),
+        // A restore also sets damaged files aside.
+        "" => layout::is_file_name(name),
+        "volumes" => layout::is_recorded_volume(&root.join(dir), name),
+        _ => false,
+    }
+}
+
+/// Whether only the cluster may put a file at `path`.
+fn is_reserved(root: &Path, path: &str) -> bool {
+    match path.split_once('/') {
+        Some((dir, _)) => !layout::PREPARABLE_DIRS.contains(&dir) && !layout::is_set_aside_dir(root, dir),
+        None => layout::is_file_name(path) || layout::dir_pattern(path).is_some(),
+    }
+}
+
+/// Whether a file in the cluster's format may as well have been written by another program.
+fn is_lookalike(root: &Path, path: &str) -> bool {
+    match path.split_once('/') {
+        Some((dir, _)) => dir == "manifests",
+        None if path.ends_with(".kubeconfig") => !layout::is_own_kubeconfig(root, path),
+        None => matches!(path, "node.json" | "version"),
     }
 }
 
@@ -150,11 +182,12 @@ fn is_image(path: &Path) -> bool {
     if !path.is_file() {
         return ["oci-layout", "manifest.json"].iter().any(|file| path.join(file).exists());
     }
-    let mut header = [0; 262];
-    File::open(path).and_then(|mut file| file.read_exact(&mut header)).is_ok()
-        && (header.ends_with(b"ustar")
-            || header.starts_with(b"\x1f\x8b")
-            || header.starts_with(b"\x28\xb5\x2f\xfd"))
+
+    let mut header = [0; TAR_MAGIC_OFFSET + TAR_MAGIC.len()];
+    if File::open(path).and_then(|mut file| file.read_exact(&mut header)).is_err() {
+        return false;
+    }
+    header.ends_with(TAR_MAGIC) || header.starts_with(GZIP_MAGIC) || header.starts_with(ZSTD_MAGIC)
 }
 
 /// Whether this process's output is redirected to `path`.
@@ -166,8 +199,9 @@ fn is_own_output(path: &Path) -> bool {
 
 /// Returns the sorted names in a directory, or none if it cannot be read.
 pub(super) fn names(dir: &Path) -> Vec<String> {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    let mut names = Vec::from_iter(entries.map(|entry| entry.file_name().to_string_lossy().into_owned()));
+    let Ok(entries) = fs::read_dir(dir) else { return Vec::new() };
+    let mut names: Vec<String> =
+        entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
     names.sort();
     names
 }

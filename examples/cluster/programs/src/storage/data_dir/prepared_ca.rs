@@ -32,10 +32,12 @@ pub fn record_prepared_ca(pki: &Path) -> Result<(), Failure> {
 /// Whether `path` is the record, or a file of the CA whose key it names.
 pub(super) fn includes(path: &Path) -> bool {
     let Some(pki) = path.parent() else { return false };
-    let has_recorded_key = || {
-        let recorded = json_file::read::<Fingerprints>(&pki.join(FILE)).ok().flatten();
-        recorded.is_some() && recorded == Fingerprints::of(pki).ok()
-    };
+    let is_ca_file = path.ends_with("ca.crt") || path.ends_with("ca.key");
+    path.ends_with(FILE) || (is_ca_file && has_recorded_key(pki))
+}
 
-    path.ends_with(FILE) || ((path.ends_with("ca.crt") || path.ends_with("ca.key")) && has_recorded_key())
+/// Whether the CA's key is the recorded one. If either is unreadable, the CA counts as the user's and is kept.
+fn has_recorded_key(pki: &Path) -> bool {
+    let Ok(Some(recorded)) = json_file::read::<Fingerprints>(&pki.join(FILE)) else { return false };
+    Fingerprints::of(pki).is_ok_and(|actual| actual == recorded)
 }

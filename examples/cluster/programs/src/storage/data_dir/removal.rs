@@ -26,13 +26,9 @@ impl Removal {
     /// Selects all of the cluster's files. A symbolic link to them is selected instead of its target.
     pub fn all(root: &Path) -> Self {
         let mut removal = Self::through_links(root).without_provided();
-        let link_above = |path: &String| {
-            let parents = path.match_indices('/').filter_map(|(end, _)| path.get(..end));
-            parents.map(str::to_owned).find(|parent| root.join(parent).is_symlink())
-        };
-
-        removal.trees = removal.trees.into_iter().map(|path| link_above(&path).unwrap_or(path)).collect();
-        removal.dirs.retain(|dir| link_above(dir).is_none());
+        removal.trees =
+            removal.trees.into_iter().map(|path| link_above(root, &path).unwrap_or(path)).collect();
+        removal.dirs.retain(|dir| link_above(root, dir).is_none());
         removal
     }
 
@@ -56,15 +52,23 @@ impl Removal {
         let record = DataDirRecord::read(root).unwrap_or_default();
         let Listing { generated, mut dirs, foreign } = Listing::read(root);
         let mounts = mount_points_below(root);
-        let is_plain =
-            |path: &str| mounts.as_ref().is_some_and(|mounts| is_plain_entry(root, path.as_ref(), mounts));
 
-        // A link or a mount has replaced the directory that was created, and may lead to anything.
-        let is_created = |path: &String| match path.split_once('/') {
-            Some((dir, _)) => record.created.contains(dir) && is_plain(path),
-            None => record.created.contains(path) && root.join(path).is_file(),
-        };
-        let trees = generated.into_iter().chain(foreign.into_iter().filter(is_created)).collect();
+        let mut trees: BTreeSet<String> = generated.into_iter().collect();
+        for path in foreign {
+            let is_created = match path.split_once('/') {
+                // A link or a mount that has replaced the created directory may lead to anything.
+                Some((dir, _)) => {
+                    record.created.contains(dir)
+                        && mounts
+                            .as_ref()
+                            .is_some_and(|mounts| is_plain_entry(root, Path::new(&path), mounts))
+                }
+                None => record.created.contains(&path) && root.join(&path).is_file(),
+            };
+            if is_created {
+                trees.insert(path);
+            }
+        }
 
         dirs.retain(|dir| !record.preexisting.contains(dir));
         Self { root: root.to_owned(), trees, dirs }
@@ -98,7 +102,7 @@ impl Removal {
 
     /// Returns the top-level entries that are deleted or lose files.
     pub fn entries(&self) -> Vec<String> {
-        let entries = BTreeSet::from_iter(self.trees.iter().filter_map(|path| path.split('/').next()));
+        let entries: BTreeSet<&str> = self.trees.iter().filter_map(|path| path.split('/').next()).collect();
         entries.into_iter().map(str::to_owned).collect()
     }
 
@@ -106,16 +110,30 @@ impl Removal {
     /// last, so that an interrupted call can be repeated.
     pub fn run(&self) -> Result<Vec<String>, Failure> {
         let last = [&layout::IDENTIFYING_FILES[..], &[layout::LOCK_FILE, layout::RECORD_FILE]].concat();
-        let remove = |path: &str| remove(&self.root.join(path));
 
-        self.trees.iter().map(String::as_str).filter(|path| !last.contains(path)).try_for_each(remove)?;
-        for dir in &self.dirs {
-            let _unless_used = fs::remove_dir(self.root.join(dir));
+        for path in &self.trees {
+            if !last.contains(&path.as_str()) {
+                remove(&self.root.join(path))?;
+            }
         }
-        last.into_iter().filter(|path| self.trees.contains(*path)).try_for_each(remove)?;
+        for dir in &self.dirs {
+            // This fails for a directory that still holds a user's files, which must stay.
+            let _ = fs::remove_dir(self.root.join(dir));
+        }
+        for path in last {
+            if self.trees.contains(path) {
+                remove(&self.root.join(path))?;
+            }
+        }
 
         Ok(names(&self.root))
     }
+}
+
+/// Returns the outermost parent of `path` that is a symbolic link, relative to `root`.
+fn link_above(root: &Path, path: &str) -> Option<String> {
+    let mut parents = path.match_indices('/').filter_map(|(end, _)| path.get(..end));
+    parents.find(|parent| root.join(parent).is_symlink()).map(str::to_owned)
 }
 
 /// Returns the mount points below `root`, relative to it, or `None` if they are unknown.

@@ -73,10 +73,13 @@ impl GroupMember {
         let Self { store, network } = self;
         let stop = CancellationToken::new();
         let _stop = stop.clone().drop_guard();
-        let serve = |bound: BoundListener| {
-            PeerServer::new(&store).counting(&network).serve(bound.listener, bound.tls, stop.clone())
-        };
-        let mut peers: JoinSet<_> = peers.into_iter().map(serve).collect();
+
+        let mut peer_servers = JoinSet::new();
+        for bound in peers {
+            let server = PeerServer::new(&store).counting(&network);
+            peer_servers.spawn(server.serve(bound.listener, bound.tls, stop.clone()));
+        }
+
         let publish = publish(&store, config.member.clone());
         let config = ServerConfig { peers: Some(network.metrics()), ..config };
         tokio::select! {
@@ -86,9 +89,11 @@ impl GroupMember {
             () = async { publish.await; std::future::pending().await } => {}
             error = store.failed() => return exit_result(&store, error),
         }
+
+        // The transfer needs the peer servers, so they stop after it.
         transfer_leadership(&store).await;
         stop.cancel();
-        while let Some(result) = peers.join_next().await {
+        while let Some(result) = peer_servers.join_next().await {
             result??;
         }
         Ok(())
@@ -141,8 +146,10 @@ async fn update_attributes(store: &RaftStore, attributes: &Member) -> kube_store
 /// Transfers leadership if this member is the leader, so that the others need not wait for an election timeout.
 async fn transfer_leadership(store: &RaftStore) {
     let status = store.raft_status();
-    let other = status.members.iter().find(|member| member.id != status.id && !member.learner);
-    if let (true, Some(other)) = (status.leader == Some(status.id), other) {
+    if status.leader == Some(status.id)
+        && let Some(other) = status.members.iter().find(|member| member.id != status.id && !member.learner)
+    {
+        // If the transfer fails, the others elect a leader after their timeout.
         let _ = tokio::time::timeout(LEADER_TRANSFER_TIMEOUT, store.transfer_leader(other.id)).await;
     }
 }

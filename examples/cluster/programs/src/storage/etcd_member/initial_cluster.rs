@@ -35,7 +35,7 @@ impl InitialClusterConfig {
     /// Returns the peer URLs of each initial member by name, including this member.
     ///
     /// # Errors
-    /// Fails if this member is not listed, or is listed with URLs other than its own.
+    /// Returns the flag validation message if this member is not listed, or is listed with URLs other than its own.
     pub fn named(&self) -> Result<BTreeMap<String, Vec<String>>, String> {
         let mut members: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for member in &self.members {
@@ -94,10 +94,14 @@ impl InitialClusterConfig {
         let (cluster, known) = derive_cluster_ids(&self.token, self.named()?);
         let this_member = known.iter().find(|member| member.name == self.name);
         let id = this_member.ok_or("--initial-cluster does not name this member")?.id;
+
+        // The other members of a new cluster need not be up yet, so a failed request is no error.
         if let Ok((peer_cluster, members)) = ask_for_members(others, tls).await
             && peer_cluster == cluster
         {
-            members.iter().filter(|member| member.id == id).try_for_each(reject_if_started)?;
+            for member in members.iter().filter(|member| member.id == id) {
+                reject_if_started(member)?;
+            }
         }
         Ok(MemberIdentity { cluster, id, start: BootstrapMode::New(known.clone()), members: known })
     }
@@ -125,5 +129,6 @@ fn reject_if_started(this_member: &MemberInfo) -> Result<(), Failure> {
 }
 
 fn is_empty(engine: &dyn Engine) -> bool {
+    // The error ends the scan at the first key.
     engine.scan(&[], &mut |_, _| Err(std::io::ErrorKind::AlreadyExists.into())).is_ok()
 }

@@ -116,9 +116,13 @@ fn save(image: &str, scratch_dir: &Path) -> Result<File, Failure> {
 }
 
 /// Returns the programs that are asked for an image, in order. Each user has a Podman store of their own.
-fn builders() -> impl Iterator<Item = (String, Command)> {
-    let as_user = SudoUser::find().map(|user| (format!("podman as {}", user.name), user.command("podman")));
-    ["docker", "podman"].into_iter().map(|name| (name.to_owned(), Command::new(name))).chain(as_user)
+fn builders() -> Vec<(String, Command)> {
+    let mut builders =
+        vec![("docker".to_owned(), Command::new("docker")), ("podman".to_owned(), Command::new("podman"))];
+    if let Some(user) = SudoUser::find() {
+        builders.push((format!("podman as {}", user.name), user.command("podman")));
+    }
+    builders
 }
 
 /// Podman opens `/dev/stdout` again, so its user needs to be able to write `file`. The file has no name.

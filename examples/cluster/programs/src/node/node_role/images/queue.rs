@@ -36,7 +36,11 @@ pub fn push(data_dir: &Path, archive: impl Read, origin: &Path) -> Result<PathBu
     let sequence = queued.last().map_or(0, |last| last.sequence.saturating_add(1));
     let path = dir.join(format!("{sequence}-{}", origin.file_name().unwrap_or_default().display()));
     let staging = dir.join(STAGING_FILE);
-    stage(&staging, archive, origin).inspect_err(|_| _ = fs::remove_file(&staging))?;
+    if let Err(error) = stage(&staging, archive, origin) {
+        // If this fails, the next push or start removes the file.
+        let _ = fs::remove_file(&staging);
+        return Err(error);
+    }
 
     fs::rename(staging, &path)?;
     lock.sync_all()?;
@@ -51,6 +55,7 @@ pub(super) async fn drain(data_dir: &Path, store: &ImageStore) -> Result<(), Fai
         return Ok(());
     }
 
+    // A staging file is abandoned unless a push holds the lock.
     if let Ok(lock) = File::open(&dir)
         && lock.try_lock().is_ok()
     {
@@ -93,17 +98,21 @@ impl QueuedArchive {
         store.load(file, &self.origin, &Progress::default()).await?;
         json_file::remove(&self.path)
     }
+
+    /// Parses a file name of the form `SEQUENCE-ORIGIN`.
+    fn from_path(path: PathBuf) -> Option<Self> {
+        let (sequence, origin) = path.file_name()?.to_str()?.split_once('-')?;
+        Some(Self { sequence: sequence.parse().ok()?, origin: origin.into(), path })
+    }
 }
 
+/// Returns the queued archives, oldest first.
 fn list(dir: &Path) -> io::Result<Vec<QueuedArchive>> {
-    let parse = |path: PathBuf| {
-        let (sequence, origin) = path.file_name()?.to_str()?.split_once('-')?;
-        Some(QueuedArchive { sequence: sequence.parse().ok()?, origin: origin.into(), path })
-    };
-
     let mut archives = Vec::new();
     for entry in fs::read_dir(dir)? {
-        archives.extend(parse(entry?.path()));
+        if let Some(archive) = QueuedArchive::from_path(entry?.path()) {
+            archives.push(archive);
+        }
     }
 
     archives.sort_by_key(|archive| archive.sequence);

@@ -27,12 +27,15 @@ const CHUNK_SIZE: usize = 256 << 10;
 const MAX_QUEUED_CHUNKS: usize = 8;
 /// The interval between progress reports.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+/// The pause after a failed `accept`, as when the process is out of file descriptors.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The state of one `cluster image` request.
 struct ImageRequestHandler {
     images: Arc<dyn ImageService>,
     /// The embedded image store, or `None` with a CRI runtime.
     store: Option<ImageStore>,
+    /// The bytes of the archive that have arrived so far.
     received: AtomicU64,
     progress: Progress,
 }
@@ -43,43 +46,55 @@ pub(super) fn listen(
     images: Arc<dyn ImageService>,
     store: Option<ImageStore>,
 ) -> Result<BoxFuture<'static, ()>, Failure> {
-    let bind = |path: &Path| {
-        let _may_not_exist = std::fs::remove_file(path);
-        UnixListener::bind(path)
-    };
     let listener = with_socket_path(dir, bind)
         .map_err(|error| format!("listen on {}/images.sock: {error}", dir.display()))?;
+
     Ok(Box::pin(async move {
-        let mut sessions = JoinSet::new();
+        // Dropping the set cancels the requests in progress.
+        let mut requests = JoinSet::new();
         loop {
-            let session = ImageRequestHandler {
-                images: images.clone(),
-                store: store.clone(),
-                received: 0.into(),
-                progress: Progress::default(),
-            };
             match listener.accept().await {
-                Ok((stream, _)) => drop(sessions.spawn(session.serve(stream))),
-                Err(_out_of_descriptors) => tokio::time::sleep(PROGRESS_INTERVAL).await,
+                Ok((stream, _)) => {
+                    let handler = ImageRequestHandler::new(images.clone(), store.clone());
+                    requests.spawn(handler.serve(stream));
+                }
+                Err(error) => {
+                    tracing::debug!(%error, "failed to accept a connection on images.sock; retrying");
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+                }
             }
-            while sessions.try_join_next().is_some() {}
+
+            // The set keeps finished tasks until they are joined.
+            while requests.try_join_next().is_some() {}
         }
     }))
 }
 
+/// Binds a socket in place of the one that an earlier run has left.
+fn bind(path: &Path) -> io::Result<UnixListener> {
+    let _may_not_exist = std::fs::remove_file(path);
+    UnixListener::bind(path)
+}
+
 impl ImageRequestHandler {
+    fn new(images: Arc<dyn ImageService>, store: Option<ImageStore>) -> Self {
+        Self { images, store, received: AtomicU64::new(0), progress: Progress::default() }
+    }
+
     /// Serves one request. A client disconnect cancels it, because the next progress report fails.
     async fn serve(self, stream: UnixStream) -> io::Result<()> {
         let (input, mut output) = stream.into_split();
-        let mut result = std::pin::pin!(self.handle_request(BufReader::new(input)));
+        let mut handling = std::pin::pin!(self.handle_request(BufReader::new(input)));
+
         loop {
-            if let Ok(result) = tokio::time::timeout(PROGRESS_INTERVAL, &mut result).await {
-                return send(
-                    &mut output,
-                    &result.map_or_else(|error| ImageReply::Error(error.to_string()), ImageReply::Images),
-                )
-                .await;
+            if let Ok(result) = tokio::time::timeout(PROGRESS_INTERVAL, &mut handling).await {
+                let reply = match result {
+                    Ok(images) => ImageReply::Images(images),
+                    Err(error) => ImageReply::Error(error.to_string()),
+                };
+                return send(&mut output, &reply).await;
             }
+
             let (extracted, layers) = self.progress.bytes();
             let received = self.received.load(Ordering::Relaxed);
             send(&mut output, &ImageReply::Progress { received, extracted, layers }).await?;
@@ -90,29 +105,30 @@ impl ImageRequestHandler {
         let mut line = String::new();
         (&mut input).take(MAX_REQUEST).read_line(&mut line).await?;
         let before = self.images.list().await?;
-        let store = self
-            .store
-            .as_ref()
-            .ok_or("a CRI runtime imports images itself: ctr -n k8s.io images import FILE");
+
         let loaded = match serde_json::from_str(&line)? {
             ImageRequest::List => return Ok(before),
             ImageRequest::Remove(name) => {
-                let removed = self.remove(&name).await?;
-                return Ok(vec![removed.ok_or_else(|| format!("no such image: {name}"))?]);
+                let removed = self.remove(&name).await?.ok_or_else(|| format!("no such image: {name}"))?;
+                return Ok(vec![removed]);
             }
-            ImageRequest::RemoveIfPresent(name) => return Ok(Vec::from_iter(self.remove(&name).await?)),
-            ImageRequest::LoadFolder(dir) => store?.load_folder(&dir, &dir, &self.progress).await?,
-            ImageRequest::Load(origin) => self.load(store?, input, &origin).await?,
+            ImageRequest::RemoveIfPresent(name) => {
+                let removed = self.remove(&name).await?;
+                return Ok(removed.into_iter().collect());
+            }
+            ImageRequest::LoadFolder(dir) => self.store()?.load_folder(&dir, &dir, &self.progress).await?,
+            ImageRequest::Load(origin) => self.load(self.store()?, input, &origin).await?,
         };
+
         self.remove_replaced(&before).await?;
-        let status = |image: Image| ImageStatus {
-            id: image.id,
-            repo_tags: image.tags.into_iter().collect(),
-            repo_digests: image.digests.into_iter().collect(),
-            size: image.size,
-            ..ImageStatus::default()
-        };
-        Ok(loaded.into_iter().map(status).collect())
+        Ok(loaded.into_iter().map(image_status).collect())
+    }
+
+    fn store(&self) -> Result<&ImageStore, Failure> {
+        match &self.store {
+            Some(store) => Ok(store),
+            None => Err("a CRI runtime imports images itself: ctr -n k8s.io images import FILE".into()),
+        }
     }
 
     async fn remove(&self, name: &str) -> kube_node::Result<Option<ImageStatus>> {
@@ -121,26 +137,33 @@ impl ImageRequestHandler {
         Ok(Some(found))
     }
 
+    /// Loads the archive in `input` while it arrives.
     async fn load(
         &self,
         store: &ImageStore,
         mut input: BufReader<OwnedReadHalf>,
         origin: &Path,
     ) -> kube_node::Result<Vec<Image>> {
-        let (sender, receiver) = mpsc::channel(MAX_QUEUED_CHUNKS);
+        let (sender, chunks) = mpsc::channel(MAX_QUEUED_CHUNKS);
+        let reader = ArchiveReader { chunks, unread: Bytes::new() };
+
         let receive = async move {
             let mut chunk = BytesMut::with_capacity(CHUNK_SIZE);
-            while let Ok(n @ 1..) = input.read_buf(&mut chunk).await
-                && sender.send(chunk.split().freeze()).await.is_ok()
-            {
-                self.received.fetch_add(n as u64, Ordering::Relaxed);
+            while let Ok(length @ 1..) = input.read_buf(&mut chunk).await {
+                if sender.send(chunk.split().freeze()).await.is_err() {
+                    break;
+                }
+                self.received.fetch_add(length as u64, Ordering::Relaxed);
                 chunk.reserve(CHUNK_SIZE);
             }
+
+            // The reader sees the end of the archive, and the load decides the result.
             drop(sender);
             std::future::pending().await
         };
+
         tokio::select! {
-            loaded = store.load(ArchiveReader(receiver, Bytes::new()), origin, &self.progress) => loaded,
+            loaded = store.load(reader, origin, &self.progress) => loaded,
             never = receive => never,
         }
     }
@@ -148,10 +171,23 @@ impl ImageRequestHandler {
     /// Frees the layers of images whose last tag was taken over by a loaded image.
     async fn remove_replaced(&self, before: &[ImageStatus]) -> kube_node::Result<()> {
         let after = self.images.list().await?;
-        for replaced in before.iter().filter(|image| after.iter().all(|other| other.id != image.id)) {
-            self.images.remove(&replaced.id).await?;
+        for image in before {
+            let is_listed = after.iter().any(|other| other.id == image.id);
+            if !is_listed {
+                self.images.remove(&image.id).await?;
+            }
         }
         Ok(())
+    }
+}
+
+fn image_status(image: Image) -> ImageStatus {
+    ImageStatus {
+        id: image.id,
+        repo_tags: image.tags.into_iter().collect(),
+        repo_digests: image.digests.into_iter().collect(),
+        size: image.size,
+        ..ImageStatus::default()
     }
 }
 
@@ -161,13 +197,17 @@ async fn send(output: &mut OwnedWriteHalf, reply: &ImageReply) -> io::Result<()>
 
 /// A blocking reader of the image archive that the client streams. It reaches EOF when the request handler is
 /// dropped, so a client cannot delay process exit.
-struct ArchiveReader(mpsc::Receiver<Bytes>, Bytes);
+struct ArchiveReader {
+    chunks: mpsc::Receiver<Bytes>,
+    /// The rest of the current chunk.
+    unread: Bytes,
+}
 
 impl Read for ArchiveReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.1.is_empty() {
-            self.1 = self.0.blocking_recv().unwrap_or_default();
+        if self.unread.is_empty() {
+            self.unread = self.chunks.blocking_recv().unwrap_or_default();
         }
-        (&mut self.1).reader().read(buffer)
+        (&mut self.unread).reader().read(buffer)
     }
 }
