@@ -51,55 +51,62 @@ pub(super) fn pack<W: Write>(
 ) -> io::Result<W> {
     let mut tar = tar::Builder::new(GzEncoder::new(out, Compression::fast()));
     let created = manifest.created.as_second().unsigned_abs();
-    let mut append = |name: &str, size: u64, content: &mut dyn Read| {
-        let mut header = tar::Header::new_gnu();
-        header.set_size(size);
-        header.set_mode(0o600);
-        header.set_mtime(created);
-        tar.append_data(&mut header, name, content)
-    };
 
     for (name, content) in files {
-        append(name, content.len() as u64, &mut &content[..])?;
+        tar.append_data(&mut file_header(content.len() as u64, created), name, content.as_slice())?;
         manifest.files.insert(name.clone(), hex::encode(digest(&SHA256, content)));
     }
 
     let snapshot = File::open(snapshot)?;
-    let size = snapshot.metadata()?.len();
-    append(SNAPSHOT_FILE, size, &mut BufReader::with_capacity(BUFFER_BYTES, snapshot))?;
+    let mut header = file_header(snapshot.metadata()?.len(), created);
+    tar.append_data(&mut header, SNAPSHOT_FILE, BufReader::with_capacity(BUFFER_BYTES, snapshot))?;
 
     let text = serde_json::to_vec_pretty(manifest)?;
-    append(MANIFEST_FILE, text.len() as u64, &mut &text[..])?;
+    tar.append_data(&mut file_header(text.len() as u64, created), MANIFEST_FILE, text.as_slice())?;
     tar.into_inner()?.finish()
+}
+
+fn file_header(size: u64, mtime: u64) -> tar::Header {
+    let mut header = tar::Header::new_gnu();
+    header.set_size(size);
+    header.set_mode(0o600);
+    header.set_mtime(mtime);
+    header
 }
 
 /// Reads a whole backup and verifies every hash. Extracts the files into `dest_dir`, if given.
 pub(super) fn unpack(path: &Path, identities: &[AgeIdentity], dest_dir: Option<&Path>) -> Result<Manifest> {
     let mut input = BufReader::new(File::open(path).map_err(Error::io_at(path))?);
+    let is_encrypted = input.fill_buf().map_err(Error::io_at(path))?.starts_with(encryption::AGE_MAGIC);
     let plaintext: Box<dyn Read> =
-        match input.fill_buf().map_err(Error::io_at(path))?.starts_with(encryption::AGE_MAGIC) {
-            true => Box::new(encryption::decrypt(input, path, identities)?),
-            false => Box::new(input),
-        };
+        if is_encrypted { Box::new(encryption::decrypt(input, path, identities)?) } else { Box::new(input) };
+
     let (manifest, hashes) = read_entries(plaintext, dest_dir).map_err(|error| {
+        // An error of the operating system, or a lack of space, is not the backup's fault.
         if error.raw_os_error().is_some() || error.kind() == io::ErrorKind::StorageFull {
             return Error::io_at(dest_dir.unwrap_or(path))(error);
         }
         Error::refused(path, format!("is truncated, damaged or no backup: {error}"))
     })?;
+
+    let manifest = parse_manifest(path, &manifest)?;
+    if manifest.files != hashes || !hashes.contains_key(SNAPSHOT_FILE) {
+        return Err(Error::refused(path, "is damaged: its files do not match their hashes"));
+    }
+    Ok(manifest)
+}
+
+fn parse_manifest(path: &Path, json: &[u8]) -> Result<Manifest> {
     let not_a_backup = || Error::refused(path, "is no backup of a cluster");
-    let manifest: serde_json::Value = serde_json::from_slice(&manifest).map_err(|_| not_a_backup())?;
-    if manifest["format"].as_u64().ok_or_else(not_a_backup)? > FORMAT_VERSION.into() {
-        return Err(Error::refused(
-            path,
-            format!("has a newer format: restore it with release {}", manifest["version"]),
-        ));
+    let manifest: serde_json::Value = serde_json::from_slice(json).map_err(|_| not_a_backup())?;
+
+    // The format is checked first, because a newer one may have other fields.
+    let format = manifest["format"].as_u64().ok_or_else(not_a_backup)?;
+    if format > u64::from(FORMAT_VERSION) {
+        let why = format!("has a newer format: restore it with release {}", manifest["version"]);
+        return Err(Error::refused(path, why));
     }
-    let manifest: Manifest = serde_json::from_value(manifest).map_err(|_| not_a_backup())?;
-    match manifest.files == hashes && hashes.contains_key(SNAPSHOT_FILE) {
-        true => Ok(manifest),
-        false => Err(Error::refused(path, "is damaged: its files do not match their hashes")),
-    }
+    serde_json::from_value(manifest).map_err(|_| not_a_backup())
 }
 
 /// Reads the tar entries, and returns the manifest's bytes and the hashes of all other files.
@@ -168,7 +175,9 @@ fn check_free_space(dir: &Path, name: &Path, size: u64) -> io::Result<()> {
 }
 
 fn extract(content: &mut impl Read, path: PathBuf) -> io::Result<()> {
-    path.parent().map_or(Ok(()), |dir| DirBuilder::new().recursive(true).mode(0o700).create(dir))?;
+    if let Some(dir) = path.parent() {
+        DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    }
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
     io::copy(content, &mut file)?;
     file.sync_all()
@@ -193,22 +202,25 @@ impl<R: Read> Read for HeaderLimit<'_, R> {
 }
 
 /// A reader that computes the SHA-256 of the data read through it.
-struct HashingReader<R>(R, Context);
+struct HashingReader<R> {
+    inner: R,
+    hash: Context,
+}
 
 impl<R> HashingReader<R> {
     fn new(inner: R) -> Self {
-        Self(inner, Context::new(&SHA256))
+        Self { inner, hash: Context::new(&SHA256) }
     }
 
     fn into_hex_digest(self) -> String {
-        hex::encode(self.1.finish())
+        hex::encode(self.hash.finish())
     }
 }
 
 impl<R: Read> Read for HashingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let read = self.0.read(buffer)?;
-        self.1.update(buffer.get(..read).unwrap_or_default());
+        let read = self.inner.read(buffer)?;
+        self.hash.update(buffer.get(..read).unwrap_or_default());
         Ok(read)
     }
 }

@@ -28,11 +28,14 @@ impl Recipient {
     }
 
     fn key(&self) -> Result<Box<dyn age::Recipient>> {
-        let key: Option<Box<dyn age::Recipient>> = match self.is_post_quantum() {
-            true => self.0.parse::<pq::Recipient>().ok().map(|key| Box::new(key) as _),
-            false => self.0.parse::<x25519::Recipient>().ok().map(|key| Box::new(key) as _),
-        };
-        key.ok_or_else(|| Error::Key("expected an age public key (age1...), as age-keygen prints it".into()))
+        let invalid = || Error::Key("expected an age public key (age1...), as age-keygen prints it".into());
+        if self.is_post_quantum() {
+            let key: pq::Recipient = self.0.parse().map_err(|_| invalid())?;
+            Ok(Box::new(key))
+        } else {
+            let key: x25519::Recipient = self.0.parse().map_err(|_| invalid())?;
+            Ok(Box::new(key))
+        }
     }
 }
 

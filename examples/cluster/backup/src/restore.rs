@@ -1,3 +1,5 @@
+//! Restores a backup in two steps: it is staged and verified, and only then moved into the data directory.
+
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
@@ -60,18 +62,20 @@ impl Restore {
         let dest_dir = staged.path().to_owned();
         let identity = config.identity.clone();
         let manifest = run_blocking(file, move || unpack(&source, identity.as_deref(), &dest_dir)).await?;
-        let snapshot = if manifest.is_some() { staged.path().join(SNAPSHOT_FILE) } else { file.to_owned() };
-        let store = staged.path().join(STORE_DIR);
-        EmbeddedStore::restore(&store, snapshot, SnapshotCheck::Required).await.map_err(
-            |error| match error {
-                kube_store::Error::Corrupt { what } => {
-                    Error::refused(file, format!("is neither a backup nor a whole etcd snapshot: {what}"))
-                }
-                error => error.into(),
-            },
-        )?;
 
-        let store = EmbeddedStore::open(store, Config::default()).await?;
+        // A file without a manifest is itself the snapshot.
+        let snapshot = if manifest.is_some() { staged.path().join(SNAPSHOT_FILE) } else { file.to_owned() };
+        let store_dir = staged.path().join(STORE_DIR);
+        match EmbeddedStore::restore(&store_dir, snapshot, SnapshotCheck::Required).await {
+            Ok(_) => {}
+            Err(kube_store::Error::Corrupt { what }) => {
+                let why = format!("is neither a backup nor a whole etcd snapshot: {what}");
+                return Err(Error::refused(file, why));
+            }
+            Err(error) => return Err(error.into()),
+        }
+
+        let store = EmbeddedStore::open(store_dir, Config::default()).await?;
         let Some(current) = cluster_revision(&store).await? else {
             return Err(Error::refused(file, "holds no Kubernetes cluster below /registry"));
         };
@@ -120,22 +124,27 @@ impl Restore {
     /// # Errors
     /// Returns [`Error::Io`] if an entry cannot be moved.
     pub fn set_aside(&mut self, names: &[&str]) -> Result<()> {
-        let dir = &self.data_dir;
-        for name in names.iter().filter(|name| dir.join(name).exists()) {
-            let replaced = match self.replaced.take() {
-                Some(replaced) => replaced,
-                None => {
-                    let prefix = format!("replaced-{}-", self.now.strftime("%Y%m%dT%H%M%SZ"));
-                    tempfile::Builder::new()
-                        .prefix(&prefix)
-                        .tempdir_in(dir)
-                        .map_err(Error::io_at(dir))?
-                        .keep()
-                }
-            };
-            move_durably(&dir.join(name), &self.replaced.insert(replaced).join(name))?;
+        for name in names {
+            let entry = self.data_dir.join(name);
+            if entry.exists() {
+                let replaced = self.ensure_replaced_dir()?;
+                move_durably(&entry, &replaced.join(name))?;
+            }
         }
         Ok(())
+    }
+
+    /// Returns the directory for the old data, and creates it at the first call.
+    fn ensure_replaced_dir(&mut self) -> Result<PathBuf> {
+        if let Some(replaced) = &self.replaced {
+            return Ok(replaced.clone());
+        }
+
+        let prefix = format!("replaced-{}-", self.now.strftime("%Y%m%dT%H%M%SZ"));
+        let created = tempfile::Builder::new().prefix(&prefix).tempdir_in(&self.data_dir);
+        let replaced = created.map_err(Error::io_at(&self.data_dir))?.keep();
+        self.replaced = Some(replaced.clone());
+        Ok(replaced)
     }
 
     /// Installs the staged data into the data directory, which must not be in use. Replaced entries and those
@@ -161,42 +170,69 @@ impl Restore {
     }
 
     fn install_entries(mut self, store: Option<&str>, outdated: &[&str]) -> Result<Option<PathBuf>> {
-        let others = SETTINGS_FILES.into_iter().chain(["pki"]).filter(|name| self.dir().join(name).exists());
-        let new: Vec<&str> = others.chain(store).collect();
+        let mut new: Vec<&str> =
+            SETTINGS_FILES.into_iter().chain(["pki"]).filter(|name| self.dir().join(name).exists()).collect();
+        if let Some(store) = store {
+            new.push(store);
+        }
+
+        // In reverse order, the store is the first to move out and the last to move in.
+        let mut old: Vec<&str> = new.iter().rev().copied().collect();
+        old.extend_from_slice(outdated);
         // If the backup has no `ranges.json`, the CIDRs are read from the restored store.
-        let old = new.iter().rev().chain(outdated).chain(&["ranges.json"]);
-        self.set_aside(&Vec::from_iter(old.copied()))?;
-        new.iter().try_for_each(|name| move_durably(&self.dir().join(name), &self.data_dir.join(name)))?;
+        old.push("ranges.json");
+        self.set_aside(&old)?;
+
+        for name in new {
+            move_durably(&self.dir().join(name), &self.data_dir.join(name))?;
+        }
         Ok(self.replaced)
     }
 }
 
+/// Unpacks a backup into `dest_dir`. Returns `None` for any other file, which may be an etcd snapshot.
 fn unpack(file: &Path, identity: Option<&Path>, dest_dir: &Path) -> Result<Option<Manifest>> {
-    let identities = identity.map(encryption::read_identities).transpose()?.unwrap_or_default();
-    archive::is_backup(file)?.then(|| archive::unpack(file, &identities, Some(dest_dir))).transpose()
+    let identities = match identity {
+        Some(identity) => encryption::read_identities(identity)?,
+        None => Vec::new(),
+    };
+    if !archive::is_backup(file)? {
+        return Ok(None);
+    }
+    archive::unpack(file, &identities, Some(dest_dir)).map(Some)
 }
 
 /// Moves a file or directory durably. A directory that is a mount point or a symlink stays in place, and only
 /// its contents move, except for the file system's own `lost+found`.
 fn move_durably(from: &Path, to: &Path) -> Result<()> {
-    let io_error = Error::io_at(from);
     let dir = to.parent().unwrap_or(to);
     fs::create_dir_all(dir).map_err(Error::io_at(dir))?;
-    if (from.is_dir() && from.is_symlink()) || to.is_dir() || fs::rename(from, to).is_err() {
-        if from.is_dir() {
-            fs::create_dir_all(to).map_err(Error::io_at(to))?;
-            for entry in from.read_dir().map_err(io_error)? {
-                let name = entry.map_err(io_error)?.file_name();
-                if name != "lost+found" {
-                    move_durably(&from.join(&name), &to.join(&name))?;
-                }
-            }
-        } else {
-            fs::copy(from, to).and_then(|_| File::open(to)?.sync_all()).map_err(Error::io_at(to))?;
-            fs::remove_file(from).map_err(io_error)?;
+
+    // A rename fails for a mount point, and between file systems.
+    let keeps_dirs = (from.is_dir() && from.is_symlink()) || to.is_dir();
+    let is_renamed = if keeps_dirs { false } else { fs::rename(from, to).is_ok() };
+    if !is_renamed {
+        move_contents(from, to)?;
+    }
+
+    File::open(dir).and_then(|dir| dir.sync_all()).map_err(Error::io_at(dir))
+}
+
+/// Copies and deletes a file, or moves a directory's entries one by one.
+fn move_contents(from: &Path, to: &Path) -> Result<()> {
+    if !from.is_dir() {
+        fs::copy(from, to).and_then(|_| File::open(to)?.sync_all()).map_err(Error::io_at(to))?;
+        return fs::remove_file(from).map_err(Error::io_at(from));
+    }
+
+    fs::create_dir_all(to).map_err(Error::io_at(to))?;
+    for entry in from.read_dir().map_err(Error::io_at(from))? {
+        let name = entry.map_err(Error::io_at(from))?.file_name();
+        if name != "lost+found" {
+            move_durably(&from.join(&name), &to.join(&name))?;
         }
     }
-    File::open(dir).and_then(|dir| dir.sync_all()).map_err(Error::io_at(dir))
+    Ok(())
 }
 
 async fn run_blocking<T: Send + 'static>(
@@ -208,7 +244,11 @@ async fn run_blocking<T: Send + 'static>(
 
 /// Returns the store's revision, or `None` if it holds no cluster.
 async fn cluster_revision(store: &EmbeddedStore) -> Result<Option<Revision>> {
-    let namespace =
-        store.get(DEFAULT_NAMESPACE_KEYS[0]).await?.or(store.get(DEFAULT_NAMESPACE_KEYS[1]).await?);
-    Ok(namespace.and(Some(store.status().await?.revision)))
+    let mut has_cluster = false;
+    for key in DEFAULT_NAMESPACE_KEYS {
+        has_cluster |= store.get(key).await?.is_some();
+    }
+
+    let revision = store.status().await?.revision;
+    Ok(has_cluster.then_some(revision))
 }

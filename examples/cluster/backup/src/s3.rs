@@ -118,16 +118,15 @@ impl Bucket {
     pub async fn get(&self, name: &BackupFileName, file: &Path) -> Result<()> {
         let key = self.key(name);
         let write_error = Error::io_at(file);
-        let mut body = self
-            .send(Method::GET, self.bucket.get_object(Some(&self.credentials), &key), Vec::new())
-            .await?
-            .into_body();
+        let action = self.bucket.get_object(Some(&self.credentials), &key);
+        let mut body = self.send(Method::GET, action, Vec::new()).await?.into_body();
+
         let mut out =
             tokio::fs::File::options().write(true).truncate(true).open(file).await.map_err(write_error)?;
+        // The timeout applies to each frame, so that it does not limit the size of a backup.
         while let Some(frame) = timeout(REQUEST_TIMEOUT, body.frame()).await.map_err(bucket_error)? {
-            out.write_all(&frame.map_err(bucket_error)?.into_data().unwrap_or_default())
-                .await
-                .map_err(write_error)?;
+            let data = frame.map_err(bucket_error)?.into_data().unwrap_or_default();
+            out.write_all(&data).await.map_err(write_error)?;
         }
         out.flush().await.map_err(write_error)
     }
@@ -142,12 +141,15 @@ impl Bucket {
         loop {
             let mut list = self.bucket.list_objects_v2(Some(&self.credentials));
             list.with_prefix(self.prefix.clone());
-            next.into_iter().for_each(|token| list.with_continuation_token(token));
+            if let Some(token) = next {
+                list.with_continuation_token(token);
+            }
+
             let response = self.send_for_text(Method::GET, list, Vec::new()).await?;
             let page = ListObjectsV2::parse_response(&with_s3_namespace(&response, "ListBucketResult"))
                 .map_err(bucket_error)?;
-            let name = |key: &str| key.rsplit('/').next()?.parse().ok().filter(|name| self.key(name) == key);
-            names.extend(page.contents.iter().filter_map(|object| name(&object.key)));
+            names.extend(page.contents.iter().filter_map(|object| self.name_at(&object.key)));
+
             next = page.next_continuation_token;
             if next.is_none() {
                 names.sort();
@@ -176,11 +178,18 @@ impl Bucket {
         let mut result = Ok(());
         for expired in schedule.expired(&self.list().await?, taken) {
             let deleted = self.delete(&expired).await;
-            result = result.and(
-                deleted.inspect(|()| tracing::info!(name = %expired, "deleted an expired backup in S3")),
-            );
+            if deleted.is_ok() {
+                tracing::info!(name = %expired, "deleted an expired backup in S3");
+            }
+            result = result.and(deleted);
         }
         result
+    }
+
+    /// Returns the backup that an object key stands for, or `None` for another file or one below a longer prefix.
+    fn name_at(&self, key: &str) -> Option<BackupFileName> {
+        let name: BackupFileName = key.rsplit('/').next()?.parse().ok()?;
+        (self.key(&name) == key).then_some(name)
     }
 
     fn key(&self, name: &BackupFileName) -> String {
@@ -193,9 +202,11 @@ impl Bucket {
         let mut file = tokio::fs::File::open(path).await.map_err(Error::io_at(path))?;
         for number in 1..=u16::MAX {
             let mut part = Vec::new();
-            if (&mut file).take(PART_SIZE).read_to_end(&mut part).await.map_err(Error::io_at(path))? == 0 {
+            (&mut file).take(PART_SIZE).read_to_end(&mut part).await.map_err(Error::io_at(path))?;
+            if part.is_empty() {
                 break;
             }
+
             let mut action = self.bucket.upload_part(credentials, key, number, upload);
             // Buckets with Object Lock require a checksum. Every S3 implementation knows this one.
             action.headers_mut().insert("content-md5", BASE64_STANDARD.encode(Md5::digest(&part)));
@@ -231,26 +242,26 @@ impl Bucket {
         body: Vec<u8>,
     ) -> Result<Response<Body>> {
         let url = action.sign(REQUEST_TIMEOUT);
-        let request = Request::builder().method(method).uri(format!(
-            "{}?{}",
-            url.path(),
-            url.query().unwrap_or_default()
-        ));
-        let request = action
-            .headers_mut()
-            .iter()
-            .fold(request, |request, (name, value)| request.header(name, value))
+
+        // The HTTP client adds the origin.
+        let path_and_query = format!("{}?{}", url.path(), url.query().unwrap_or_default());
+        let mut request = Request::builder().method(method).uri(path_and_query);
+        for (name, value) in action.headers_mut().iter() {
+            request = request.header(name, value);
+        }
+        let request = request
             .header(http::header::CONTENT_LENGTH, body.len())
             .body(body.into())
             .map_err(bucket_error)?;
-        let response = timeout(REQUEST_TIMEOUT, self.http.send(request))
-            .await
-            .map_err(bucket_error)?
-            .map_err(bucket_error)?;
-        match response.status() {
-            status if status.is_success() => Ok(response),
-            status => Err(Error::Bucket(format!("{status}: {}", error_message(&read_body(response).await?)))),
+
+        let sent = timeout(REQUEST_TIMEOUT, self.http.send(request)).await.map_err(bucket_error)?;
+        let response = sent.map_err(bucket_error)?;
+        let status = response.status();
+        if !status.is_success() {
+            let document = read_body(response).await?;
+            return Err(Error::Bucket(format!("{status}: {}", error_message(&document))));
         }
+        Ok(response)
     }
 }
 

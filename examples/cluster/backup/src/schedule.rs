@@ -55,10 +55,28 @@ impl BackupFileName {
     /// Lists the backups in a directory, oldest first. Returns an empty list if the directory is unreadable.
     /// Performs blocking I/O.
     pub fn in_folder(dir: &std::path::Path) -> Vec<Self> {
-        let files = dir.read_dir().into_iter().flatten().flatten();
-        let mut names: Vec<Self> = files.filter_map(|file| file.file_name().to_str()?.parse().ok()).collect();
+        let Ok(files) = dir.read_dir() else { return Vec::new() };
+        let mut names: Vec<Self> =
+            files.flatten().filter_map(|file| Self::parse(file.file_name().to_str()?)).collect();
         names.sort();
         names
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let encrypted = text.ends_with(".age");
+        let stem = text.trim_suffix(".age").strip_suffix(".tar.gz")?;
+
+        // Only the node's name may contain hyphens.
+        let (reason_name, rest) = stem.split_once('-')?;
+        let (node, time) = rest.rsplit_once('-')?;
+        if node.contains('/') {
+            return None;
+        }
+
+        let time = DateTime::strptime(TIME_FORMAT, time).ok()?;
+        let created = TimeZone::UTC.to_timestamp(time).ok()?;
+        let (reason, _) = REASON_NAMES.into_iter().find(|(_, name)| *name == reason_name)?;
+        Some(Self { created, reason, node: node.to_owned(), encrypted })
     }
 }
 
@@ -75,15 +93,7 @@ impl FromStr for BackupFileName {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let parse = || {
-            let plain = text.strip_suffix(".age");
-            let (word, rest) = plain.unwrap_or(text).strip_suffix(".tar.gz")?.split_once('-')?;
-            let (node, time) = rest.rsplit_once('-').filter(|(node, _)| !node.contains('/'))?;
-            let created = TimeZone::UTC.to_timestamp(DateTime::strptime(TIME_FORMAT, time).ok()?).ok()?;
-            let (reason, _) = REASON_NAMES.into_iter().find(|(_, label)| *label == word)?;
-            Some(Self { created, reason, node: node.to_owned(), encrypted: plain.is_some() })
-        };
-        parse().ok_or("not the name of a backup")
+        Self::parse(text).ok_or("not the name of a backup")
     }
 }
 
@@ -108,13 +118,16 @@ impl Schedule {
     /// Returns whether a scheduled backup is due on `node`. Ignores backups dated in the future, which a
     /// wrong clock may leave.
     pub fn is_due(&self, names: &[BackupFileName], node: &str, now: Timestamp) -> bool {
-        let is_recent = |name: &BackupFileName| {
-            (SignedDuration::ZERO..self.interval).contains(&now.duration_since(name.created))
-        };
+        if !self.interval.is_positive() || self.retention == 0 {
+            return false;
+        }
+
+        let recent_ages = SignedDuration::ZERO..self.interval;
         let has_recent = names
             .iter()
-            .any(|name| name.reason == BackupReason::Scheduled && name.node == node && is_recent(name));
-        self.interval.is_positive() && self.retention > 0 && !has_recent
+            .filter(|name| name.reason == BackupReason::Scheduled && name.node == node)
+            .any(|name| recent_ages.contains(&now.duration_since(name.created)));
+        !has_recent
     }
 
     /// Returns the backups that exceed the retention once `taken` exists. Backups dated after `taken` count

@@ -1,3 +1,5 @@
+//! Temporary directories and files that a later process can recognize and remove after a crash.
+
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::PermissionsExt;

@@ -1,3 +1,5 @@
+//! Writes a backup file from a snapshot and a data directory.
+
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -47,20 +49,23 @@ impl Backup {
             .map_err(|error| Error::refused(snapshot, format!("is unusable: {error}")))?;
         let files = self.read_files()?;
         let mut manifest = self.manifest(snapshot_hash);
+
+        // The partial file is created beside the final one, because it can only be renamed within a file system.
         let io_error = Error::io_at(to);
-        let parent_dir = to.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let parent_dir = to.parent().filter(|dir| !dir.is_empty()).unwrap_or(Path::new("."));
         let partial = PartialFile::create(parent_dir).map_err(io_error)?;
+
         let mut identities = Vec::new();
         if self.recipients.is_empty() {
             archive::pack(partial.as_file(), &files, snapshot, &mut manifest).map_err(io_error)?;
         } else {
             let (out, ephemeral_identity) = encryption::encrypt(partial.as_file(), &self.recipients)?;
-            archive::pack(out, &files, snapshot, &mut manifest)
-                .and_then(|out| out.finish())
-                .map_err(io_error)?;
+            let out = archive::pack(out, &files, snapshot, &mut manifest).map_err(io_error)?;
+            out.finish().map_err(io_error)?;
             identities.push(ephemeral_identity);
         }
         partial.as_file().sync_all().map_err(io_error)?;
+
         let manifest = archive::unpack(partial.path(), &identities, None)?;
         partial.file.persist_noclobber(to).map_err(|error| io_error(error.error))?;
         File::open(parent_dir).and_then(|parent_dir| parent_dir.sync_all()).map_err(io_error)?;
@@ -79,18 +84,24 @@ impl Backup {
 
     fn read_files(&self) -> Result<BTreeMap<String, Vec<u8>>> {
         let mut files = SettingsFiles::default();
+        if let Some(addons) = &self.addons {
+            for (name, path) in addons {
+                files.add(&format!("addons/{name}"), path)?;
+            }
+        }
+
         // Static pod manifests contain machine-specific addresses and paths, so they are saved for reference
         // but not restored.
-        let settings = SETTINGS_FILES
-            .into_iter()
-            .chain(["manifests"])
-            .filter(|name| self.data_dir.join(name).exists() && (*name != "addons" || self.addons.is_none()));
-        for (name, path) in self.addons.iter().flatten() {
-            files.add(&format!("addons/{name}"), path)?;
+        for name in SETTINGS_FILES.into_iter().chain(["manifests"]) {
+            let path = self.data_dir.join(name);
+            let is_overridden = name == "addons" && self.addons.is_some();
+            if path.exists() && !is_overridden {
+                files.add(name, &path)?;
+            }
         }
-        for name in settings.chain(["pki"]) {
-            files.add(name, &self.data_dir.join(name))?;
-        }
+
+        // Unlike the settings, the PKI must exist.
+        files.add("pki", &self.data_dir.join("pki"))?;
         Ok(files.contents)
     }
 }

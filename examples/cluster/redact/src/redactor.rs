@@ -111,21 +111,23 @@ impl Redactor {
     /// Returns `text` with [`REDACTED`] in the place of each secret.
     pub fn redact(&self, text: &str) -> String {
         // All are found before any is replaced, because replacing one could hide the rest of another that overlaps it.
-        let assigned = assignments(text).filter(|found| !is_file_error(text, found));
-        let forms = FORM_REGEXES.iter().flat_map(|form| form.captures_iter(text)).chain(assigned);
-        let by_form = forms.filter_map(|found| Some(found.get(1)?.end()..found.get(0)?.end()));
-        let known = self.known_in(text).into_iter();
-        let known = known.flat_map(|secret| text.match_indices(secret.as_str()));
-        let known =
-            known.filter(|(at, secret)| secret.len() >= MIN_SUBSTRING_LENGTH || is_word(text, *at, secret));
-        let mut secrets = Vec::from_iter(by_form.chain(known.map(|(at, secret)| at..at + secret.len())));
+        let mut secrets = find_by_form(text);
+        for secret in self.known_in(text) {
+            for (at, _) in text.match_indices(secret.as_str()) {
+                if secret.len() >= MIN_SUBSTRING_LENGTH || is_word(text, at, secret) {
+                    secrets.push(at..at + secret.len());
+                }
+            }
+        }
         secrets.sort_by_key(|secret| secret.start);
 
         let mut redacted = String::new();
         let mut done = 0;
         for secret in secrets {
+            // A secret that overlaps the previous one only extends its replacement.
             if secret.start >= done {
-                redacted.extend([&text[done..secret.start], REDACTED]);
+                redacted.push_str(&text[done..secret.start]);
+                redacted.push_str(REDACTED);
             }
             done = done.max(secret.end);
         }
@@ -137,7 +139,7 @@ impl Redactor {
         /// With more secrets, an index of the text is cheaper than a search for each.
         const MAX_SEARCHES: usize = 500;
 
-        let mut candidates = Vec::from_iter(&self.known);
+        let mut candidates: Vec<&String> = self.known.iter().collect();
         if candidates.len() > MAX_SEARCHES {
             let index: HashSet<&[u8; 8]> = text.as_bytes().array_windows().collect();
             candidates.retain(|secret| secret.as_bytes().array_windows().all(|part| index.contains(&part)));
@@ -157,9 +159,19 @@ fn compile(pattern: &str) -> Regex {
     Regex::new(pattern).expect("the patterns of this file are valid")
 }
 
+/// Returns the byte ranges of `text` that have the form of a credential.
+fn find_by_form(text: &str) -> Vec<std::ops::Range<usize>> {
+    let forms = FORM_REGEXES.iter().flat_map(|form| form.captures_iter(text));
+    let assigned = assignments(text).filter(|found| !is_file_error(text, found));
+
+    // The secret is the rest of the match after the first group.
+    forms.chain(assigned).filter_map(|found| Some(found.get(1)?.end()..found.get(0)?.end())).collect()
+}
+
 /// Whether the `part` of `text` at that offset has no letter or digit next to it.
 fn is_word(text: &str, at: usize, part: &str) -> bool {
-    let (before, after) = (&text[..at], &text[at + part.len()..]);
+    let before = &text[..at];
+    let after = &text[at + part.len()..];
     let is_joined = |c: char| c.is_ascii_alphanumeric();
     !after.starts_with(is_joined) && (!before.ends_with(is_joined) || TRAILING_ESCAPE_REGEX.is_match(before))
 }
