@@ -41,11 +41,12 @@ impl ConvertedWatchCaches {
             let message = "the resource was changed meanwhile, please try again";
             return Err(Error::Unavailable(message.to_owned()));
         }
-        let start_cache = || {
-            let conversion = (converter, Arc::clone(&self.services));
-            stored.start_converted(kind, conversion, &self.config, self.stop.child_token())
-        };
-        Ok(caches.entry(kind.version.to_string()).or_insert_with(start_cache).clone())
+
+        let cache = caches.entry(kind.version.to_string()).or_insert_with(|| {
+            let services = Arc::clone(&self.services);
+            stored.start_converted(kind, converter, services, &self.config, self.stop.child_token())
+        });
+        Ok(cache.clone())
     }
 
     /// Terminates all open watches.

@@ -206,9 +206,9 @@ impl ResponseRenderer {
         if let Some(frames) = frames
             && self.form != ObjectRepresentation::Table
         {
-            let encoding = (self.form, self.format);
-            return frames
-                .get(&event.entry, event.kind, encoding, || self.encode_uncached(kind, event, is_live));
+            return frames.get(&event.entry, event.kind, self.form, self.format, || {
+                self.encode_uncached(kind, event, is_live)
+            });
         }
         self.encode_uncached(kind, event, is_live)
     }

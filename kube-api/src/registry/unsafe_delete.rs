@@ -5,7 +5,7 @@ use kube_api_http::request::DeleteOptions;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::status;
-use kube_api_storage::grpc::is_transient;
+use kube_api_storage::grpc::quotes_transient_error;
 use kube_api_storage::stored::StoredObject;
 use kube_store::{RangeRequest, Revision};
 
@@ -76,6 +76,6 @@ impl Registry {
     /// itself healthy while its calls time out or are throttled.
     async fn is_kms_outage(&self, reason: &str) -> bool {
         let Some(store) = &self.encrypted else { return false };
-        is_transient(reason) || store.encryption().probe_health().await == Some(false)
+        quotes_transient_error(reason) || store.encryption().probe_health().await == Some(false)
     }
 }

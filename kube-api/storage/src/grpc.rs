@@ -1,6 +1,5 @@
 //! A client for gRPC calls to a plugin on a Unix socket.
 
-use std::fmt;
 use std::time::Duration;
 
 use futures::stream::BoxStream;
@@ -25,7 +24,8 @@ pub struct UnixGrpcClient {
 }
 
 /// A failed gRPC call.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("rpc error: code = {code} desc = {message}")]
 pub struct GrpcError {
     /// The name of the status code, such as `Unavailable`.
     pub code: String,
@@ -80,21 +80,16 @@ impl From<Status> for GrpcError {
     }
 }
 
-impl fmt::Display for GrpcError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "rpc error: code = {} desc = {}", self.code, self.message)
+impl GrpcError {
+    /// Returns whether the same call may succeed later.
+    pub fn is_transient(&self) -> bool {
+        // A plugin often passes on the gRPC error of its own backend as the message of another code.
+        TRANSIENT_CODES.contains(&self.code.as_str()) || quotes_transient_error(&self.message)
     }
 }
 
-impl std::error::Error for GrpcError {}
-
-impl From<GrpcError> for String {
-    fn from(error: GrpcError) -> Self {
-        error.to_string()
-    }
-}
-
-/// Returns whether an error message quotes a [`GrpcError`] after which the same call may succeed.
-pub fn is_transient(message: &str) -> bool {
+/// Returns whether a message quotes, in the form that Go's gRPC library gives it, an error after which the same
+/// call may succeed.
+pub fn quotes_transient_error(message: &str) -> bool {
     TRANSIENT_CODES.iter().any(|code| message.contains(&format!("rpc error: code = {code} ")))
 }

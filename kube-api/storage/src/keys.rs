@@ -12,9 +12,12 @@ pub fn prefix(kind: &Kind, namespace: &str) -> Bytes {
 /// Returns the storage key of an object.
 pub fn key(kind: &Kind, namespace: &str, name: &str) -> Bytes {
     let group = if kind.storage.group.is_empty() { "core" } else { &kind.storage.group };
-    let [namespace, slash] =
-        if namespace.is_empty() || !kind.is_namespaced() { [""; 2] } else { [namespace, "/"] };
-    ["/registry/", group, "/", &kind.storage.plural, "/", namespace, slash, name].concat().into()
+    let plural = &*kind.storage.plural;
+    if namespace.is_empty() || !kind.is_namespaced() {
+        ["/registry/", group, "/", plural, "/", name].concat().into()
+    } else {
+        ["/registry/", group, "/", plural, "/", namespace, "/", name].concat().into()
+    }
 }
 
 /// Extracts the namespace and name from a storage key of this kind.
@@ -28,5 +31,7 @@ pub fn namespace_and_name(kind: &Kind, key: &[u8]) -> Option<(String, String)> {
 pub(crate) fn namespace(key: &[u8]) -> Option<&[u8]> {
     let mut segments = key.strip_prefix(b"/registry/")?.splitn(4, |byte| *byte == b'/');
     let namespace = segments.nth(2)?;
-    segments.next().and(Some(namespace))
+    // Without a further segment, this one is the object's name.
+    segments.next()?;
+    Some(namespace)
 }

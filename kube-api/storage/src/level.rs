@@ -33,16 +33,18 @@ impl ClusterVersionRecord {
         // the version before it creates any.
         let has_cluster = has_objects(store).await?;
         let Some(found) = store.get(KEY).await? else {
-            return Ok(Self { level: has_cluster.then_some(UNRECORDED), revision: 0 });
+            let level = if has_cluster { Some(UNRECORDED) } else { None };
+            return Ok(Self { level, revision: 0 });
         };
+
         let text = String::from_utf8_lossy(&found.value);
-        let newer = |_| {
-            BuildError::IncompatibleData(format!(
+        let Ok(level) = text.parse() else {
+            return Err(BuildError::IncompatibleData(format!(
                 "the cluster is at {text}, and this release serves up to {}; nothing was written. Run a newer release",
                 Level::LATEST
-            ))
+            )));
         };
-        Ok(Self { level: Some(text.parse().map_err(newer)?), revision: found.mod_revision })
+        Ok(Self { level: Some(level), revision: found.mod_revision })
     }
 
     /// Chooses the Kubernetes version to serve. It is never lower than the cluster's, because writes would
@@ -87,6 +89,8 @@ impl ClusterVersionRecord {
             return Ok(());
         }
         self.check_raise(store, level).await?;
+
+        // Losing the race is fine if the other server recorded the same version.
         let put = store.put_if(PutRequest::new(KEY, level.to_string()), self.revision).await?;
         if matches!(put, Swap::Done(_)) || Self::read(store).await?.level == Some(level) {
             return Ok(());

@@ -61,7 +61,7 @@ impl BookmarkBatchTimer {
 
     /// Schedules another batch, unless the round is complete.
     pub(super) fn after_batch(&mut self, is_complete: bool) {
-        self.next = (!is_complete).then(|| Instant::now() + self.pause);
+        self.next = if is_complete { None } else { Some(Instant::now() + self.pause) };
     }
 
     /// Waits until a batch is due. Cancel safe.

@@ -41,18 +41,30 @@ impl QueuedMessage {
     }
 }
 
+/// A message, with the number of readers that have not read it yet.
+#[derive(Debug)]
+struct UnreadMessage {
+    queued: QueuedMessage,
+    readers: usize,
+}
+
+/// Readers that were terminated at the same position, with the messages that they still receive.
+#[derive(Debug)]
+struct TerminatedReaders {
+    readers: usize,
+    rest: Vec<QueuedMessage>,
+}
+
 /// A bounded multi-reader queue of watch messages that terminates readers that fall behind.
 #[derive(Debug, Default)]
 pub(super) struct BroadcastQueue {
-    /// Queued messages, each with the number of readers that have not read it yet.
-    unread: VecDeque<(QueuedMessage, usize)>,
+    unread: VecDeque<UnreadMessage>,
     /// The sequence number of the first queued message.
     first: u64,
     bytes: usize,
     readers: usize,
-    /// The readers that were terminated for falling behind, grouped by their next sequence number. Each group has
-    /// its reader count and the messages that its readers still receive.
-    terminated: BTreeMap<u64, (usize, Vec<QueuedMessage>)>,
+    /// The readers that were terminated for falling behind, grouped by their next sequence number.
+    terminated: BTreeMap<u64, TerminatedReaders>,
     is_closed: bool,
 }
 
@@ -91,7 +103,7 @@ impl BroadcastQueue {
         }
         if self.readers > 0 {
             self.bytes += queued.message.size();
-            self.unread.push_back((queued, self.readers));
+            self.unread.push_back(UnreadMessage { queued, readers: self.readers });
         }
         before - self.readers
     }
@@ -99,17 +111,22 @@ impl BroadcastQueue {
     /// Terminates the slowest readers. They still receive all queued messages, so that they can resume from a
     /// recent resourceVersion.
     fn terminate_slowest(&mut self) {
-        let slowest = self.unread.front().map_or(0, |(_, readers)| *readers);
-        let rest = self.unread.iter().map(|(queued, _)| queued.clone()).collect();
-        self.terminated.insert(self.first, (slowest, rest));
-        self.remove_readers(0, slowest);
+        let readers = self.slowest_readers();
+        let rest = self.unread.iter().map(|unread| unread.queued.clone()).collect();
+        self.terminated.insert(self.first, TerminatedReaders { readers, rest });
+        self.remove_readers(0, readers);
+    }
+
+    /// Returns the number of readers that have yet to read the first queued message.
+    fn slowest_readers(&self) -> usize {
+        self.unread.front().map_or(0, |unread| unread.readers)
     }
 
     /// Returns the revision of the oldest message that any reader has yet to read.
     pub(super) fn oldest_revision(&self) -> Option<Revision> {
         let oldest = match self.terminated.first_key_value() {
-            Some((_, (_, rest))) => rest.first(),
-            None => self.unread.front().map(|(queued, _)| queued),
+            Some((_, terminated)) => terminated.rest.first(),
+            None => self.unread.front().map(|unread| &unread.queued),
         };
         oldest.map(|queued| queued.message.revision())
     }
@@ -118,7 +135,7 @@ impl BroadcastQueue {
     pub(super) fn expire_through(&mut self, revision: Revision) {
         while self.oldest_revision().is_some_and(|oldest| oldest <= revision) {
             if self.terminated.pop_first().is_none() {
-                self.remove_readers(0, self.unread.front().map_or(0, |(_, readers)| *readers));
+                self.remove_readers(0, self.slowest_readers());
             }
         }
     }
@@ -138,11 +155,11 @@ impl BroadcastQueue {
         let Some(skipped) = self.offset(cursor) else { return self.read_terminated(cursor, into) };
         let mut next = cursor;
         let mut bytes = 0;
-        for (QueuedMessage { message, .. }, readers) in self.unread.range_mut(skipped..) {
+        for unread in self.unread.range_mut(skipped..) {
             next.next += 1;
-            bytes += message.size();
-            *readers -= 1;
-            into.push_back(message.clone());
+            bytes += unread.queued.message.size();
+            unread.readers -= 1;
+            into.push_back(unread.queued.message.clone());
             if bytes >= MAX_READ_BYTES {
                 break;
             }
@@ -161,9 +178,9 @@ impl BroadcastQueue {
         mut cursor: QueueReadCursor,
         into: &mut VecDeque<WatchMessage>,
     ) -> Option<QueueReadCursor> {
-        let (_, rest) = self.terminated.get(&cursor.next)?;
+        let terminated = self.terminated.get(&cursor.next)?;
         let mut bytes = 0;
-        for QueuedMessage { message, .. } in &rest[cursor.drained..] {
+        for QueuedMessage { message, .. } in &terminated.rest[cursor.drained..] {
             if bytes >= MAX_READ_BYTES {
                 return Some(cursor);
             }
@@ -180,9 +197,12 @@ impl BroadcastQueue {
         if let Some(skipped) = self.offset(cursor) {
             return self.remove_readers(skipped, 1);
         }
-        match self.terminated.get_mut(&cursor.next) {
-            Some((readers @ 2.., _)) => *readers -= 1,
-            _ => _ = self.terminated.remove(&cursor.next),
+        if let Some(terminated) = self.terminated.get_mut(&cursor.next)
+            && terminated.readers > 1
+        {
+            terminated.readers -= 1;
+        } else {
+            self.terminated.remove(&cursor.next);
         }
     }
 
@@ -194,16 +214,19 @@ impl BroadcastQueue {
     /// Removes `count` readers from the queue, each of which has read the first `skipped` queued messages.
     fn remove_readers(&mut self, skipped: usize, count: usize) {
         self.readers -= count;
-        self.unread.range_mut(skipped..).for_each(|(_, readers)| *readers -= count);
+        for unread in self.unread.range_mut(skipped..) {
+            unread.readers -= count;
+        }
         self.trim();
     }
 
+    /// Drops the messages that all readers have read.
     fn trim(&mut self) {
-        while let Some((QueuedMessage { message, .. }, 0)) = self.unread.front() {
+        while let Some(read) = self.unread.pop_front_if(|unread| unread.readers == 0) {
             self.first += 1;
-            self.bytes -= message.size();
-            self.unread.pop_front();
+            self.bytes -= read.queued.message.size();
         }
+        // Most queues are idle, and must not keep the capacity of their largest burst.
         if self.unread.is_empty() {
             self.unread.shrink_to(16);
         }

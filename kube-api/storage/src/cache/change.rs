@@ -73,13 +73,14 @@ impl ObjectChange {
         previous: Option<Arc<CacheEntry>>,
         read: impl Fn(KeyValue) -> Option<Arc<CacheEntry>>,
     ) -> Option<Self> {
-        let put = || read(KeyValue { mod_revision: revision, ..event.kv });
-        let (kind, entry) = match (event.kind, &previous) {
-            (EventKind::Delete, last) => {
-                (WatchEventType::Deleted, Arc::new(last.as_ref()?.with_revision(revision)))
-            }
-            (EventKind::Put, None) => (WatchEventType::Added, put()?),
-            (EventKind::Put, Some(_)) => (WatchEventType::Modified, put()?),
+        let kind = match event.kind {
+            EventKind::Delete => WatchEventType::Deleted,
+            EventKind::Put if previous.is_some() => WatchEventType::Modified,
+            EventKind::Put => WatchEventType::Added,
+        };
+        let entry = match event.kind {
+            EventKind::Delete => Arc::new(previous.as_ref()?.with_revision(revision)),
+            EventKind::Put => read(KeyValue { mod_revision: revision, ..event.kv })?,
         };
         Some(Self { revision, kind, entry, previous })
     }
@@ -108,11 +109,10 @@ impl ObjectChange {
     /// selectors is reported in its last matching state, with the revision of the change.
     pub(super) fn to_watch_event(&self, view: WatchEventType) -> Arc<SharedWatchEvent> {
         let left_filter = view == WatchEventType::Deleted && self.kind != WatchEventType::Deleted;
-        let entry = self
-            .previous
-            .as_ref()
-            .filter(|_| left_filter)
-            .map(|last| Arc::new(last.with_revision(self.revision)));
-        Arc::new(SharedWatchEvent::new(view, entry.unwrap_or_else(|| Arc::clone(&self.entry))))
+        let entry = match &self.previous {
+            Some(last) if left_filter => Arc::new(last.with_revision(self.revision)),
+            _ => Arc::clone(&self.entry),
+        };
+        Arc::new(SharedWatchEvent::new(view, entry))
     }
 }

@@ -13,12 +13,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kube_api_kinds::convert;
-use kube_api_kinds::convert::Converter;
+use kube_api_http::config::Config;
+use kube_api_kinds::convert::{self, Converter};
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::error::{Error, Result};
-use kube_api_schema::nesting;
-use kube_api_schema::object;
+use kube_api_schema::{nesting, object};
 use kube_api_values::selector::{FieldSelector, LabelSelector};
 use kube_store::Revision;
 use serde_json::Value;
@@ -35,7 +34,6 @@ use super::handle::{WatchCache, WatchCacheInner};
 use super::state::WatchStart;
 use super::watcher::{CacheWatcher, WatchMessage};
 use crate::store_lookup::StoreLookup;
-use kube_api_http::config::Config;
 
 /// How long a read request waits for objects to be converted to its API version. Slightly longer than a
 /// converter's own timeout.
@@ -64,7 +62,8 @@ impl WatchCache {
     pub fn start_converted(
         &self,
         kind: &Kind,
-        (converter, services): (Arc<dyn Converter>, Arc<StoreLookup>),
+        converter: Arc<dyn Converter>,
+        services: Arc<StoreLookup>,
         config: &Config,
         stop: CancellationToken,
     ) -> Self {
@@ -152,12 +151,22 @@ impl WatchCacheInner {
         source: &ConversionSource,
         entries: Vec<UnconvertedChange>,
     ) -> Result<Vec<Arc<CacheEntry>>> {
-        let cached = |(_, entry): &UnconvertedChange| {
-            self.state.lock().get(&entry.key).filter(|cached| cached.revision() == entry.revision()).cloned()
-        };
-        let cached: Vec<Option<Arc<CacheEntry>>> = entries.iter().map(cached).collect();
-        let new = entries.into_iter().zip(&cached).filter(|(_, cached)| cached.is_none());
-        let new: Vec<UnconvertedChange> = new.map(|(entry, _)| entry).collect();
+        let mut cached = Vec::with_capacity(entries.len());
+        let mut new = Vec::new();
+        for (kind, entry) in entries {
+            let same = self
+                .state
+                .lock()
+                .get(&entry.key)
+                .filter(|cached| cached.revision() == entry.revision())
+                .cloned();
+            if same.is_none() {
+                new.push((kind, entry));
+            }
+            cached.push(same);
+        }
+
+        // The converted entries fill the gaps, in order.
         let mut converted = self.convert(source, &new).await?.into_iter();
         Ok(cached.into_iter().filter_map(|cached| cached.or_else(|| converted.next())).collect())
     }
@@ -200,10 +209,11 @@ impl WatchCacheInner {
         changes: Vec<UnconvertedChange>,
         revision: Revision,
     ) -> Result<()> {
-        let is_delete = |(change, _): &&UnconvertedChange| *change == WatchEventType::Deleted;
+        // A deletion reports the last converted object, so it needs no conversion.
         let new: Vec<UnconvertedChange> =
-            changes.iter().filter(|change| !is_delete(change)).cloned().collect();
+            changes.iter().filter(|(kind, _)| *kind != WatchEventType::Deleted).cloned().collect();
         let mut converted = self.convert(source, &new).await?.into_iter();
+
         let mut state = self.state.lock();
         for (kind, entry) in changes {
             let previous = state.get(&entry.key).cloned();
@@ -232,9 +242,10 @@ impl WatchCacheInner {
         let version = self.kind.api_version();
         let mut converted = Vec::with_capacity(entries.len());
         for batch in entries.chunks(BATCH_SIZE) {
-            let decode =
-                |(_, entry): &UnconvertedChange| nesting::parse(&entry.bytes()).map_err(Error::internal);
-            let objects: Vec<Value> = batch.iter().map(decode).collect::<Result<_>>()?;
+            let mut objects: Vec<Value> = Vec::with_capacity(batch.len());
+            for (_, entry) in batch {
+                objects.push(nesting::parse(&entry.bytes()).map_err(Error::internal)?);
+            }
             let objects =
                 convert::convert_all(&*source.converter, objects, &version, &*source.services).await?;
             for ((_, entry), object) in batch.iter().zip(&objects) {
@@ -263,7 +274,8 @@ fn as_pending_change(delivery: WatchMessage) -> Option<UnconvertedChange> {
 fn drain_watcher(watcher: &mut CacheWatcher, pending: &mut VecDeque<UnconvertedChange>) -> bool {
     loop {
         match watcher.try_next() {
-            Ok(delivery) => pending.extend(as_pending_change(delivery)),
+            Ok(WatchMessage::Change(event)) => pending.push_back((event.kind, Arc::clone(&event.entry))),
+            Ok(WatchMessage::Bookmark(_)) => {}
             Err(error) => return error == TryRecvError::Empty,
         }
     }

@@ -1,3 +1,5 @@
+//! The counters of a watch cache.
+
 /// Counters of a watch cache since its creation.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct WatchCacheCounters {

@@ -70,11 +70,13 @@ impl DecodedSizes {
         }
 
         let mut by_namespace = self.by_namespace.lock();
-        match by_namespace.get_mut(namespace) {
-            Some(bytes) if *bytes + added > removed => *bytes = *bytes + added - removed,
-            Some(_) => _ = by_namespace.remove(namespace),
-            None if added > 0 => _ = by_namespace.insert(namespace.into(), added),
-            None => {}
+        if let Some(bytes) = by_namespace.get_mut(namespace) {
+            *bytes = (*bytes + added).saturating_sub(removed);
+            if *bytes == 0 {
+                by_namespace.remove(namespace);
+            }
+        } else if added > 0 {
+            by_namespace.insert(namespace.into(), added);
         }
     }
 }
@@ -99,10 +101,14 @@ fn list_item_bytes(json: &[u8]) -> usize {
     let mut total = count_empty_items(json) * 3 * FIELD_BYTES;
     let mut scanned = 0;
     for key_end in memchr::memmem::find_iter(json, b"\":[{") {
-        let (before, rest) = json.split_at(key_end);
-        let large = LARGE_ITEM_BYTES.iter().find(|(key, _)| before.ends_with(key));
         // These lists do not nest in a pod template, and skipping the nested ones keeps the time linear.
-        let Some((_, item_bytes)) = large.filter(|_| key_end >= scanned) else { continue };
+        if key_end < scanned {
+            continue;
+        }
+        let (before, rest) = json.split_at(key_end);
+        let Some((_, item_bytes)) = LARGE_ITEM_BYTES.iter().find(|(key, _)| before.ends_with(key)) else {
+            continue;
+        };
 
         let mut lists = serde_json::Deserializer::from_slice(&rest[2..]).into_iter::<Vec<IgnoredAny>>();
         let Some(Ok(items)) = lists.next() else { break };
@@ -125,7 +131,10 @@ fn count_empty_items(json: &[u8]) -> usize {
     let mut bytes = json.iter().enumerate();
     while let Some((index, byte)) = bytes.next() {
         match byte {
-            b'\\' => _ = bytes.next(),
+            b'\\' => {
+                // The escaped byte may be a quote.
+                bytes.next();
+            }
             b'"' => is_in_string = !is_in_string,
             b',' if !is_in_string && json[index..].starts_with(EMPTY_ITEM) => count += 1,
             _ => {}

@@ -55,10 +55,11 @@ impl Delta {
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
         let mut rest = &*self.operations;
         while let Some((header, tail)) = rest.split_first_chunk::<HEADER_BYTES>() {
-            let number = |at: usize| usize::from(u16::from_le_bytes([header[at], header[at + 1]]));
-            let (literal, tail) = tail.split_at(number(0));
+            let [literal_length, offset, copy_length] =
+                [0, 2, 4].map(|at| usize::from(u16::from_le_bytes([header[at], header[at + 1]])));
+            let (literal, tail) = tail.split_at(literal_length);
             out.extend_from_slice(literal);
-            out.extend_from_slice(&self.base.0[number(2)..][..number(4)]);
+            out.extend_from_slice(&self.base.0[offset..][..copy_length]);
             rest = tail;
         }
     }
@@ -67,8 +68,11 @@ impl Delta {
 impl Base {
     /// Returns `None` if the bases have reached their limit.
     fn new(value: &[u8]) -> Option<Self> {
-        let add = |total: usize| Some(total + value.len()).filter(|total| *total <= MAX_BASE_BYTES);
-        BASE_BYTES.try_update(Ordering::Relaxed, Ordering::Relaxed, add).ok().map(|_| Self(value.into()))
+        let reserved = BASE_BYTES.try_update(Ordering::Relaxed, Ordering::Relaxed, |total| {
+            let total = total + value.len();
+            if total <= MAX_BASE_BYTES { Some(total) } else { None }
+        });
+        reserved.ok().map(|_| Self(value.into()))
     }
 }
 
@@ -111,8 +115,10 @@ impl DeltaCompressor {
         let base = self.base.as_ref()?;
         if self.index.is_empty() {
             self.index.resize(1 << INDEX_BITS, 0);
-            for (at, word) in (0..).step_by(INDEX_STEP).map_while(|at| Some((at, word_at(&base.0, at)?))) {
+            let mut at = 0;
+            while let Some(word) = word_at(&base.0, at) {
                 self.index[hash(word)] = at as u16;
+                at += INDEX_STEP;
             }
         }
         let operations = operations(&base.0, &self.index, value)?.as_slice().into();
@@ -159,6 +165,7 @@ fn find_match(
         }
         let offset = usize::from(index[hash(word)]);
         if word_at(base, offset) == Some(word) {
+            // Only some positions are indexed, so the match may begin earlier.
             let before = value[..at].iter().rev().zip(base[..offset].iter().rev());
             let earlier = before.take_while(|(one, other)| one == other).count();
             return Some((at - earlier, offset - earlier));
@@ -167,6 +174,7 @@ fn find_match(
     None
 }
 
+/// Compares in blocks, which the compiler vectorizes, then in words, then in bytes.
 fn common_prefix(one: &[u8], other: &[u8]) -> usize {
     let blocks = one.as_chunks::<32>().0.iter().zip(other.as_chunks::<32>().0);
     let mut at = 32 * blocks.take_while(|(one, other)| one == other).count();
@@ -183,6 +191,7 @@ fn word_at(bytes: &[u8], at: usize) -> Option<u64> {
     bytes.get(at..)?.first_chunk().copied().map(u64::from_le_bytes)
 }
 
+/// Fibonacci hashing.
 fn hash(word: u64) -> usize {
     (word.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - INDEX_BITS)) as usize
 }

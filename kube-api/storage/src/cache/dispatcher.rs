@@ -94,6 +94,7 @@ impl WatchDispatcher {
         bookmarks: bool,
         limits: WatchQueueLimits,
     ) -> Arc<WatchChannel> {
+        // Cleaning up only after the number of groups has doubled keeps its cost constant per group.
         if self.created_since_cleanup > self.kept_at_cleanup + 64 {
             self.retain(|group| group.readers() > 0);
         }
@@ -126,8 +127,10 @@ impl WatchDispatcher {
     /// Sends a change to all watchers whose filter it matches.
     pub(super) fn dispatch(&mut self, change: &ObjectChange) -> DispatchStats {
         let mut stats = DispatchStats::default();
+        // A change is an addition, a modification or a deletion to a watcher. Each view is built at most once.
         let mut views = [const { None::<QueuedMessage> }; 3];
         let memory = &self.memory;
+        // Returns whether the group still has watchers.
         let mut offer = |group: &WatcherGroup| {
             let Some(view) = group.filter.event_type(change) else { return true };
             let queued = views[view as usize].get_or_insert_with(|| {
@@ -136,13 +139,19 @@ impl WatchDispatcher {
             });
             group.send(queued.clone(), &mut stats)
         };
+
         self.unindexed.retain(&mut offer);
         for WatcherGroupIndex { kind, field, groups } in &mut self.indexes {
             let now = change.entry.field(kind, field);
-            let before =
-                change.previous.as_ref().map(|entry| entry.field(kind, field)).filter(|it| *it != now);
-            for value in before.into_iter().chain([now]) {
-                groups.get_mut(value).into_iter().for_each(|groups| groups.retain(&mut offer));
+            // The watchers of the field's earlier value see the object leave.
+            if let Some(before) = change.previous.as_ref().map(|entry| entry.field(kind, field))
+                && before != now
+                && let Some(groups) = groups.get_mut(before)
+            {
+                groups.retain(&mut offer);
+            }
+            if let Some(groups) = groups.get_mut(now) {
+                groups.retain(&mut offer);
             }
         }
         stats
@@ -166,7 +175,8 @@ impl WatchDispatcher {
                 !groups.is_empty()
             });
         }
-        (self.created_since_cleanup, self.kept_at_cleanup) = (0, self.groups().count());
+        self.created_since_cleanup = 0;
+        self.kept_at_cleanup = self.groups().count();
     }
 
     fn groups(&self) -> impl Iterator<Item = &WatcherGroup> {

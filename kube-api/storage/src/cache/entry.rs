@@ -18,6 +18,9 @@ use super::decoded_sizes::decoded_size;
 use super::protobuf_cache::ProtobufCache;
 use super::selectable::SelectableAttributes;
 
+/// The estimated bytes of an entry beside its JSON.
+const ENTRY_OVERHEAD: usize = 300;
+
 /// One revision of one cached object, with its selectable labels and fields.
 #[derive(Debug)]
 pub struct CacheEntry {
@@ -36,8 +39,12 @@ pub struct CacheEntry {
 #[derive(Debug)]
 enum CachedObjectData {
     Uncompressed(VersionedObject),
-    /// A compressed object, with its revision and its length as served to clients.
-    Packed(CompressedValue, Revision, usize),
+    /// `length` is that of the object as served to clients.
+    Packed {
+        packed: CompressedValue,
+        revision: Revision,
+        length: usize,
+    },
 }
 
 impl CacheEntry {
@@ -74,11 +81,8 @@ impl CacheEntry {
     /// to compress well.
     pub(super) fn packed(&self, packer: &mut ValueCompressor) -> Option<Self> {
         let CachedObjectData::Uncompressed(object) = &self.data else { return None };
-        let data = CachedObjectData::Packed(
-            packer.pack(&self.key, &object.stored)?,
-            object.revision,
-            object.length(),
-        );
+        let packed = packer.pack(&self.key, &object.stored)?;
+        let data = CachedObjectData::Packed { packed, revision: object.revision, length: object.length() };
         Some(Self {
             protobuf: self.protobuf.clone(),
             type_meta_length: self.type_meta_length,
@@ -91,7 +95,9 @@ impl CacheEntry {
     pub fn object(&self) -> VersionedObject {
         match &self.data {
             CachedObjectData::Uncompressed(object) => object.clone(),
-            CachedObjectData::Packed(packed, revision, _) => VersionedObject::new(packed.unpack(), *revision),
+            CachedObjectData::Packed { packed, revision, .. } => {
+                VersionedObject::new(packed.unpack(), *revision)
+            }
         }
     }
 
@@ -127,7 +133,7 @@ impl CacheEntry {
     pub fn revision(&self) -> Revision {
         match &self.data {
             CachedObjectData::Uncompressed(VersionedObject { revision, .. })
-            | CachedObjectData::Packed(_, revision, _) => *revision,
+            | CachedObjectData::Packed { revision, .. } => *revision,
         }
     }
 
@@ -140,7 +146,7 @@ impl CacheEntry {
     pub fn length(&self) -> usize {
         match &self.data {
             CachedObjectData::Uncompressed(object) => object.length(),
-            CachedObjectData::Packed(.., length) => *length,
+            CachedObjectData::Packed { length, .. } => *length,
         }
     }
 
@@ -161,7 +167,7 @@ impl CacheEntry {
 
     /// Estimates the memory usage of the uncompressed entry, in bytes.
     pub fn size(&self) -> usize {
-        self.length() + 300
+        self.length() + ENTRY_OVERHEAD
     }
 }
 

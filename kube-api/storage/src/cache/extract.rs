@@ -26,7 +26,7 @@ fn scan_document(document: &[u8], pointers: &[&str]) -> Option<Vec<Value>> {
     let pending: Vec<_> =
         pending.filter_map(|(slot, pointer)| Some((pointer.strip_prefix('/')?, slot))).collect();
     scan_value(&mut scanner, &pending, &mut values)?;
-    scanner.rest().is_empty().then_some(values)
+    if scanner.rest().is_empty() { Some(values) } else { None }
 }
 
 fn scan_value(
@@ -65,7 +65,7 @@ fn strip_segment<'p>(pointer: &'p str, key: &[u8]) -> Option<&'p str> {
         [b'/', ..] => pointer.get(key.len() + 1..)?,
         _ => return None,
     };
-    pointer.as_bytes().starts_with(key).then_some(rest)
+    if pointer.as_bytes().starts_with(key) { Some(rest) } else { None }
 }
 
 fn store(value: Value, pending: &[PendingPointer<'_>], values: &mut [Value]) -> Option<()> {

@@ -37,10 +37,17 @@ impl FieldIndexes {
     /// Updates the indexes for an object that was added, changed or deleted.
     pub(super) fn replace(&mut self, before: Option<&Arc<CacheEntry>>, after: Option<&Arc<CacheEntry>>) {
         for index in &mut self.0 {
-            let [before, after] = [before, after].map(|entry| entry.map(|entry| index.row(entry)));
-            if before != after {
-                before.inspect(|row| _ = index.keys.remove(row));
-                index.keys.extend(after);
+            let before = before.map(|entry| index.row(entry));
+            let after = after.map(|entry| index.row(entry));
+            if before == after {
+                continue;
+            }
+
+            if let Some(row) = before {
+                index.keys.remove(&row);
+            }
+            if let Some(row) = after {
+                index.keys.insert(row);
             }
         }
     }
@@ -51,13 +58,19 @@ impl FieldIndexes {
         filter: &ObjectFilter,
         all: impl ExactSizeIterator<Item = &'a Arc<CacheEntry>>,
     ) -> Option<impl Iterator<Item = &Bytes>> {
-        let (field, value) = filter.exact_field().filter(|_| all.len() > MAX_SCANNED_OBJECTS)?;
+        if all.len() <= MAX_SCANNED_OBJECTS {
+            return None;
+        }
+        let (field, value) = filter.exact_field()?;
+
+        // An index is built on first use.
         if self.0.iter().all(|index| index.field != field) {
             let kind = Arc::clone(&filter.kind);
             let field = field.to_owned();
             let index = FieldIndex { kind, field, hasher: RandomState::new(), keys: BTreeSet::new() };
             self.0.push(FieldIndex { keys: all.map(|entry| index.row(entry)).collect(), ..index });
         }
+
         let index = self.0.iter().find(|index| index.field == field)?;
         let value = index.hasher.hash_one(value);
         let rows = index.keys.range((value, filter.prefix.clone())..);

@@ -60,12 +60,13 @@ async fn decode_all(kind: &Arc<Kind>, kvs: Vec<KeyValue>) -> Result<Vec<DecodedO
 }
 
 fn decode_batch(kind: &Kind, kvs: Vec<KeyValue>) -> Vec<DecodedObject> {
-    let decode = |kv: KeyValue| match CacheEntry::new(kind, kv.key.clone(), kv.value.clone(), kv.mod_revision)
-    {
-        Ok(entry) => Ok(Arc::new(entry)),
-        Err(_) => Err(kv),
-    };
-    kvs.into_iter().map(decode).collect()
+    let entries = kvs.into_iter().map(|kv| {
+        match CacheEntry::new(kind, kv.key.clone(), kv.value.clone(), kv.mod_revision) {
+            Ok(entry) => Ok(Arc::new(entry)),
+            Err(_) => Err(kv),
+        }
+    });
+    entries.collect()
 }
 
 #[cfg(test)]

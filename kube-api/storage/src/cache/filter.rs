@@ -36,13 +36,19 @@ impl ObjectFilter {
     pub fn prefilter(&self) -> impl Fn(&[u8]) -> bool {
         // The selectable fields of Events are strings, and a string without special characters appears
         // verbatim in JSON unless the JSON uses `\u` escapes.
-        let is_plain =
-            |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._:".contains(&byte));
-        let requirements = self.fields.requirements.iter().filter(|_| self.kind.rules.lifecycle().expires);
-        let needles: Vec<_> = requirements
-            .filter(|requirement| requirement.equal && is_plain(&requirement.value))
-            .map(|requirement| Finder::new(&requirement.value))
-            .collect();
+        let mut needles = Vec::new();
+        if self.kind.rules.lifecycle().expires {
+            for requirement in &self.fields.requirements {
+                let is_plain = requirement
+                    .value
+                    .bytes()
+                    .all(|byte| byte.is_ascii_alphanumeric() || b"-._:".contains(&byte));
+                if requirement.equal && is_plain {
+                    needles.push(Finder::new(&requirement.value));
+                }
+            }
+        }
+
         let escape = Finder::new("\\u");
         move |stored| {
             needles.iter().all(|needle| needle.find(stored).is_some()) || escape.find(stored).is_some()
@@ -69,6 +75,6 @@ impl ObjectFilter {
 
     /// Returns whether both filters select the same objects of one cache.
     pub(super) fn is_equivalent(&self, other: &Self) -> bool {
-        (&self.prefix, &self.labels, &self.fields) == (&other.prefix, &other.labels, &other.fields)
+        self.prefix == other.prefix && self.labels == other.labels && self.fields == other.fields
     }
 }

@@ -112,9 +112,10 @@ impl WatchCacheInner {
     async fn timed_relist(&self) -> Result<(WatchStream, Revision)> {
         let started = Instant::now();
         let result = self.relist().await;
-        match result {
-            Ok(_) => self.activity.initializations.observe(started.elapsed().as_secs_f64()),
-            Err(_) => _ = self.activity.initialization_errors.fetch_add(1, Relaxed),
+        if result.is_ok() {
+            self.activity.initializations.observe(started.elapsed().as_secs_f64());
+        } else {
+            self.activity.initialization_errors.fetch_add(1, Relaxed);
         }
         result
     }
@@ -144,18 +145,19 @@ impl WatchCacheInner {
         let mut is_packed = self.state.lock().pack_listed(PACK_BATCH_SIZE);
         loop {
             tokio::select! {
-                response = stream.next() => match response {
-                    Some(response) => {
-                        let response = response?;
-                        if response.revision > listed || response.events.is_empty() {
-                            self.apply_response(response)?;
-                            if std::mem::take(&mut is_bookmark_due) {
-                                batches.after_batch(self.state.lock().start_bookmarks());
-                            }
-                        }
+                response = stream.next() => {
+                    let Some(response) = response.transpose()? else { return Ok(()) };
+                    // The watch began beside the list, which may already cover its first events.
+                    if response.revision <= listed && !response.events.is_empty() {
+                        continue;
                     }
-                    None => return Ok(()),
-                },
+
+                    self.apply_response(response)?;
+                    if is_bookmark_due {
+                        is_bookmark_due = false;
+                        batches.after_batch(self.state.lock().start_bookmarks());
+                    }
+                }
                 _ = packing.tick(), if !is_packed => is_packed = self.state.lock().pack_listed(PACK_BATCH_SIZE),
                 () = batches.due() => batches.after_batch(self.state.lock().continue_bookmarks()),
                 _ = bookmarks.tick() => {
@@ -173,25 +175,31 @@ impl WatchCacheInner {
         let mut state = self.state.lock();
         for event in response.events {
             self.undecodable.lock().remove(&event.kv.key);
-            let change = match self.is_history_only {
-                true => {
-                    ObjectChange::from_event_with_prev(event, response.revision, |kv| self.decode_entry(kv))?
-                }
-                false => {
-                    let previous = state.get(&event.kv.key).cloned();
-                    ObjectChange::from_event(event, response.revision, previous, |kv| self.decode_entry(kv))
-                }
+            let change = if self.is_history_only {
+                ObjectChange::from_event_with_prev(event, response.revision, |kv| self.decode_entry(kv))?
+            } else {
+                let previous = state.get(&event.kv.key).cloned();
+                ObjectChange::from_event(event, response.revision, previous, |kv| self.decode_entry(kv))
             };
-            change.into_iter().for_each(|change| state.apply(change, self.history_bytes));
+            if let Some(change) = change {
+                state.apply(change, self.history_bytes);
+            }
         }
         state.advance_to(response.revision);
         let revision = state.revision;
+
+        // Enforcing the budget may lock any cache, including this one.
         drop(state);
         self.budget.enforce();
         self.publish_revision(revision);
+
         let elapsed = received.elapsed().as_secs_f64();
-        (0..events).for_each(|_| self.activity.dispatches.observe(elapsed));
-        self.activity.bookmarks.fetch_add(u64::from(events == 0), Relaxed);
+        for _ in 0..events {
+            self.activity.dispatches.observe(elapsed);
+        }
+        if events == 0 {
+            self.activity.bookmarks.fetch_add(1, Relaxed);
+        }
         Ok(())
     }
 
@@ -199,13 +207,15 @@ impl WatchCacheInner {
         &self,
         KeyValue { key, value, mod_revision, .. }: KeyValue,
     ) -> Option<Arc<CacheEntry>> {
-        let entry = CacheEntry::new(&self.kind, key.clone(), value, mod_revision).map(Arc::new);
-        if let Err(error) = &entry {
-            tracing::error!(?key, %error, "failed to decode stored object");
-            self.undecodable.lock().insert(key);
-            self.activity.decode_errors.fetch_add(1, Relaxed);
+        match CacheEntry::new(&self.kind, key.clone(), value, mod_revision) {
+            Ok(entry) => Some(Arc::new(entry)),
+            Err(error) => {
+                tracing::error!(?key, %error, "failed to decode stored object, so lists and watches omit it");
+                self.undecodable.lock().insert(key);
+                self.activity.decode_errors.fetch_add(1, Relaxed);
+                None
+            }
         }
-        entry.ok()
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kube_api_http::config::Config;
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::versioned_object::VersionedObject;
@@ -24,7 +25,6 @@ use super::replay::{IN_MEMORY_HISTORY_DIVISOR, MAX_FIELD_WATCH_REPLAYS};
 use super::state::{WatchCacheState, WatchCacheStats, WatchStart};
 use super::watcher::CacheWatcher;
 use crate::metrics::histogram::{AtomicHistogram, MICROSECOND_SCALE};
-use kube_api_http::config::Config;
 
 /// How long a reader waits for the cache to catch up with a revision of the store.
 const FRESHNESS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -309,6 +309,12 @@ impl WatchCacheInner {
 
     /// Publishes the cache's revision to waiting readers.
     pub(super) fn publish_revision(&self, revision: Revision) {
-        self.revision.send_if_modified(|r| std::mem::replace(r, revision.max(*r)) < revision);
+        self.revision.send_if_modified(|published| {
+            let is_newer = revision > *published;
+            if is_newer {
+                *published = revision;
+            }
+            is_newer
+        });
     }
 }

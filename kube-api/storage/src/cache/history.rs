@@ -62,7 +62,9 @@ impl ChangeHistory {
         mut on_evict: impl FnMut(ObjectChange),
     ) {
         self.indexes.retain(|index| !index.is_oversized());
-        self.indexes.iter_mut().for_each(|index| index.record(&change));
+        for index in &mut self.indexes {
+            index.record(&change);
+        }
 
         self.bytes += change.size();
         self.changes.push_back(change);
@@ -89,7 +91,9 @@ impl ChangeHistory {
             return false;
         }
 
-        changes.into_iter().rev().for_each(|change| self.changes.push_front(change));
+        for change in changes.into_iter().rev() {
+            self.changes.push_front(change);
+        }
         self.bytes = bytes;
         self.evicted_through = after;
 
@@ -119,7 +123,9 @@ impl ChangeHistory {
         let existing = self.indexes.iter().position(|index| index.field == field);
         let at = existing.unwrap_or_else(|| {
             let mut index = FieldChangeIndex::new(kind, field, self.evicted_through);
-            self.changes.iter().for_each(|change| index.record(change));
+            for change in &self.changes {
+                index.record(change);
+            }
             self.indexes.push(index);
             self.indexes.len() - 1
         });

@@ -92,10 +92,12 @@ impl WatchMemoryBudget {
             let queued: usize = accounts.iter().map(|account| account.queued.load(Relaxed)).sum();
             let history: usize = accounts.iter().map(|account| account.history.load(Relaxed)).sum();
             let are_watchers_slow = queued > history;
-            let share = |account: &&Arc<CacheMemoryAccount>| {
-                if are_watchers_slow { account.queued.load(Relaxed) } else { account.history.load(Relaxed) }
+            let largest = if are_watchers_slow {
+                accounts.iter().max_by_key(|account| account.queued.load(Relaxed))
+            } else {
+                accounts.iter().max_by_key(|account| account.history.load(Relaxed))
             };
-            let Some(largest) = accounts.iter().max_by_key(share) else { return };
+            let Some(largest) = largest else { return };
 
             let before = largest.bytes();
             if are_watchers_slow {
@@ -155,15 +157,23 @@ impl CacheMemoryAccount {
     fn expire_slowest_watchers(&self) {
         let target = self.queued.load(Relaxed) / 4 * 3;
         let channels: Vec<_> = self.channels.lock().iter().filter_map(Weak::upgrade).collect();
-        let position = |at: usize| Some(Reverse((channels[at].queue.lock().oldest_revision()?, at)));
-        let mut slowest: BinaryHeap<_> = (0..channels.len()).filter_map(position).collect();
+        let mut slowest = BinaryHeap::new();
+        for (at, channel) in channels.iter().enumerate() {
+            if let Some(revision) = channel.queue.lock().oldest_revision() {
+                slowest.push(Reverse((revision, at)));
+            }
+        }
 
         while self.queued.load(Relaxed) > target
             && let Some(Reverse((revision, at))) = slowest.pop()
         {
-            channels[at].queue.lock().expire_through(revision);
-            channels[at].notify.notify_waiters();
-            slowest.extend(position(at));
+            let channel = &channels[at];
+            channel.queue.lock().expire_through(revision);
+            channel.notify.notify_waiters();
+            // The channel's other watchers may be the next slowest.
+            if let Some(revision) = channel.queue.lock().oldest_revision() {
+                slowest.push(Reverse((revision, at)));
+            }
         }
     }
 }

@@ -11,8 +11,9 @@ impl WatchCache {
         self.wait_ready().await?;
         let mut revisions = self.0.revision.subscribe();
         let caught_up = revisions.wait_for(|_| self.0.state.lock().has_seen_own_writes());
-        let timeout_error = || Error::Unavailable("the watch cache is late".to_owned());
-        let caught_up = tokio::time::timeout(READY_TIMEOUT, caught_up).await.map_err(|_| timeout_error())?;
+        let Ok(caught_up) = tokio::time::timeout(READY_TIMEOUT, caught_up).await else {
+            return Err(Error::Unavailable("the watch cache is late".to_owned()));
+        };
         caught_up.map(drop).map_err(Error::internal)
     }
 }

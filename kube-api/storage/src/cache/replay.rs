@@ -48,8 +48,11 @@ impl WatchCache {
                 let lists = self.0.state.lock().list_count();
                 let watcher = Box::pin(self.watch_from_store(&filter, after, bookmarks)).await;
 
-                // After a relist, the store may be a restored one.
-                watcher.filter(|_| self.0.state.lock().list_count() == lists).ok_or(expired)
+                match watcher {
+                    // After a relist, the store may be a restored one.
+                    Some(watcher) if self.0.state.lock().list_count() == lists => Ok(watcher),
+                    _ => Err(expired),
+                }
             }
             other => other,
         }
@@ -119,11 +122,18 @@ impl WatchCache {
         after: Revision,
         bookmarks: bool,
     ) -> Option<CacheWatcher> {
-        let (_, name) =
-            filter.exact_field().filter(|(field, name)| *field == "metadata.name" && !name.contains('/'))?;
+        let (field, name) = filter.exact_field()?;
+        if field != "metadata.name" || name.contains('/') {
+            return None;
+        }
+
+        // The watch starts first, so that a change after the check is not missed.
         let key = [&filter.prefix, name.as_bytes()].concat();
         let watcher = self.watch(filter.clone(), WatchStart::Now, bookmarks).ok()?;
-        self.entry(&key).filter(|entry| entry.revision() <= after)?;
+        if self.entry(&key)?.revision() > after {
+            return None;
+        }
+
         // Check that the start revision is not compacted. After a restore from backup, the store compacts the
         // revisions at which the client may have seen different data.
         self.check_revision(after).await.ok()?;
@@ -146,8 +156,11 @@ impl WatchCache {
         }
         // A replay from the store reads more bytes than the in-memory history holds, so it cannot succeed
         // with a smaller limit.
-        let budget = Some(self.0.replay_bytes).filter(|budget| *budget > history_bytes)?;
-        Some((budget, Some(Arc::clone(&self.0.field_watch_replays).try_acquire_owned().ok()?)))
+        if self.0.replay_bytes <= history_bytes {
+            return None;
+        }
+        let permit = Arc::clone(&self.0.field_watch_replays).try_acquire_owned().ok()?;
+        Some((self.0.replay_bytes, Some(permit)))
     }
 
     /// Starts a watch whose missed changes are read from the store for it alone.
@@ -164,8 +177,9 @@ impl WatchCache {
         let mut missed = VecDeque::new();
         let mut remaining = budget;
         let read = self.read_changes(after, through, &mut remaining, |change| {
-            let event = filter.event_type(&change).map(|view| change.to_watch_event(view));
-            missed.extend(event.map(WatchMessage::Change));
+            if let Some(view) = filter.event_type(&change) {
+                missed.push_back(WatchMessage::Change(change.to_watch_event(view)));
+            }
         });
         let result = tokio::time::timeout(READY_TIMEOUT, read).await;
 

@@ -22,22 +22,33 @@ impl SelectableAttributes {
         let fields = kind.fields.iter().map(|field| field.pointer.as_ref());
         let fallbacks = kind.fields.iter().filter_map(SelectableField::fallback_pointer);
         let pointers: Vec<_> = METADATA_POINTERS.into_iter().chain(fields).chain(fallbacks).collect();
-        let mut picked = extract_values(stored, &pointers)?.into_iter();
-        let labels = picked.next().unwrap_or_default();
-        let mut next = |absent| selector_string(picked.next().unwrap_or_default(), absent);
-        let absent = kind.fields.iter().map(|field| field.fallback_pointer().map_or(&*field.absent, |_| ""));
-        let mut values: Vec<String> = ["", ""].into_iter().chain(absent).map(&mut next).collect();
-        for (value, field) in values.iter_mut().skip(2).zip(&kind.fields) {
-            if let Some(other) = field.fallback_pointer().map(|_| next("")).filter(|_| value.is_empty()) {
-                *value = other;
+
+        // The values come in the order of their pointers.
+        let mut extracted = extract_values(stored, &pointers)?.into_iter();
+        let labels = extracted.next().unwrap_or_default();
+        let mut values = Vec::with_capacity(2 + kind.fields.len());
+        values.push(selector_string(extracted.next(), ""));
+        values.push(selector_string(extracted.next(), ""));
+        for field in &kind.fields {
+            let absent = if field.fallback_pointer().is_some() { "" } else { &field.absent };
+            values.push(selector_string(extracted.next(), absent));
+        }
+        for (value, field) in values[2..].iter_mut().zip(&kind.fields) {
+            if field.fallback_pointer().is_some() {
+                let fallback = extracted.next();
+                if value.is_empty() {
+                    *value = selector_string(fallback, "");
+                }
             }
         }
-        let labels = labels.as_object().into_iter().flatten();
-        let labels = labels.filter_map(|(key, value)| Some([key.as_str(), value.as_str()?])).flatten();
-        Ok(Self::from_strings(
-            &values.iter().map(String::as_str).chain(labels).collect::<Vec<_>>(),
-            values.len(),
-        ))
+
+        let mut texts: Vec<&str> = values.iter().map(String::as_str).collect();
+        for (key, value) in labels.as_object().into_iter().flatten() {
+            if let Some(value) = value.as_str() {
+                texts.extend([key.as_str(), value]);
+            }
+        }
+        Ok(Self::from_strings(&texts, values.len()))
     }
 
     fn from_strings(texts: &[&str], first_label: usize) -> Self {
@@ -50,8 +61,8 @@ impl SelectableAttributes {
     }
 
     fn nth(&self, at: usize) -> &str {
-        let [start, end] =
-            [at.wrapping_sub(1), at].map(|at| self.ends.get(at).map_or(0, |end| *end as usize));
+        let start = self.ends.get(at.wrapping_sub(1)).map_or(0, |end| *end as usize);
+        let end = self.ends.get(at).map_or(0, |end| *end as usize);
         self.texts.get(start..end).unwrap_or_default()
     }
 
@@ -68,10 +79,10 @@ impl SelectableAttributes {
 }
 
 /// Converts a JSON value to the string that field selectors compare.
-fn selector_string(value: Value, absent: &str) -> String {
+fn selector_string(value: Option<Value>, absent: &str) -> String {
     match value {
-        Value::String(text) => text,
-        Value::Null => absent.into(),
-        other => other.to_string(),
+        Some(Value::String(text)) => text,
+        Some(Value::Null) | None => absent.into(),
+        Some(other) => other.to_string(),
     }
 }

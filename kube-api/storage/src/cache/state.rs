@@ -81,7 +81,7 @@ pub(crate) struct WatchCacheState {
 
 impl WatchCacheState {
     pub(super) fn new(is_history_only: bool, packs: bool, memory: Arc<CacheMemoryAccount>) -> Self {
-        let packer = packs.then(ValueCompressor::default);
+        let packer = if packs { Some(ValueCompressor::default()) } else { None };
         Self { is_history_only, packer, dispatcher: WatchDispatcher::new(memory), ..Self::default() }
     }
 
@@ -106,13 +106,20 @@ impl WatchCacheState {
     /// Replaces the contents with a fresh list. Terminates all watchers, since they may have missed changes.
     pub(super) fn reset(&mut self, revision: Revision, entries: impl IntoIterator<Item = Arc<CacheEntry>>) {
         self.remove_decoded_sizes();
-        (self.totals, self.fields) = Default::default();
-        let kept =
-            entries.into_iter().inspect(|entry| self.totals.add(entry)).filter(|_| !self.is_history_only);
-        self.objects = kept.map(|entry| (entry.key.clone(), entry)).collect();
-        for entry in self.objects.values() {
-            self.decoded_sizes().replace(None, Some(entry));
+        self.totals = CachedObjectTotals::default();
+        self.fields = FieldIndexes::default();
+
+        let mut objects = Vec::new();
+        for entry in entries {
+            self.totals.add(&entry);
+            if !self.is_history_only {
+                self.decoded_sizes().replace(None, Some(&entry));
+                objects.push((entry.key.clone(), entry));
+            }
         }
+        // A map is built faster and denser from all of its entries at once.
+        self.objects = objects.into_iter().collect();
+
         self.unpacked = Some((revision, Bytes::new()));
         self.terminate_watchers();
         self.counts.lists += 1;
@@ -168,7 +175,7 @@ impl WatchCacheState {
 
     /// Returns the entry for `key`, or `None` while the store's watch is disconnected.
     pub(super) fn get_latest(&self, key: &[u8]) -> Option<&Arc<CacheEntry>> {
-        self.get(key).filter(|_| self.is_connected)
+        if self.is_connected { self.get(key) } else { None }
     }
 
     pub(super) fn may_contain_prefix(&self, prefix: &[u8]) -> bool {
@@ -202,8 +209,10 @@ impl WatchCacheState {
         if !self.covers_own_writes() {
             return None;
         }
-        let cached = || self.objects.get(key).map(|entry| entry.object());
-        self.pending_writes.get(key).unwrap_or_else(cached)
+        match self.pending_writes.get(key) {
+            Some(written) => written,
+            None => self.objects.get(key).map(|entry| entry.object()),
+        }
     }
 
     /// Returns all keys and objects under `prefix`, or `None` if some may be missing.
@@ -216,24 +225,34 @@ impl WatchCacheState {
         Some(range.map(|(key, e)| (key.clone(), e.object())).collect())
     }
 
+    /// Applies a change to the objects, sends it to the watchers, and adds it to the history.
     pub(super) fn apply(&mut self, change: ObjectChange, budget: usize) {
-        let after = (change.kind != WatchEventType::Deleted).then_some(&change.entry);
-        let before = match after {
-            _ if self.is_history_only => change.previous.clone(),
-            Some(entry) => self.objects.insert(entry.key.clone(), Arc::clone(entry)),
-            None => self.objects.remove(&change.entry.key),
-        };
-        self.fields.replace(before.as_ref(), after);
-        if !self.is_history_only {
+        let after = if change.kind == WatchEventType::Deleted { None } else { Some(&change.entry) };
+        let before = if self.is_history_only {
+            change.previous.clone()
+        } else {
+            let before = match after {
+                Some(entry) => self.objects.insert(entry.key.clone(), Arc::clone(entry)),
+                None => self.objects.remove(&change.entry.key),
+            };
             self.decoded_sizes().replace(before.as_deref(), after.map(Arc::as_ref));
+            before
+        };
+
+        self.fields.replace(before.as_ref(), after);
+        if let Some(entry) = before {
+            self.totals.remove(&entry);
         }
-        before.inspect(|entry| self.totals.remove(entry));
-        after.inspect(|entry| self.totals.add(entry));
+        if let Some(entry) = after {
+            self.totals.add(entry);
+        }
         self.revision = change.revision;
         self.counts.changes += 1;
+
         let dispatched = self.dispatcher.dispatch(&change);
         self.counts.terminated_watchers += dispatched.terminated as u64;
         self.last_fanout.store(dispatched.notified, Ordering::Relaxed);
+
         let budget = self.history_budget(budget);
         self.history.push(change, budget, compress_on_evict(&mut self.objects, &mut self.packer));
     }
@@ -281,13 +300,14 @@ impl WatchCacheState {
     }
 
     pub(super) fn stats(&self) -> WatchCacheStats {
-        let objects = self.totals.objects;
-        let watchers = self.dispatcher.watchers();
-        let bytes = self.totals.bytes;
-        let history = self.history.bytes;
-        let revision = self.revision;
-        let counts = self.counts;
-        WatchCacheStats { objects, bytes, history, watchers, revision, counts }
+        WatchCacheStats {
+            objects: self.totals.objects,
+            bytes: self.totals.bytes,
+            history: self.history.bytes,
+            watchers: self.dispatcher.watchers(),
+            revision: self.revision,
+            counts: self.counts,
+        }
     }
 
     /// Returns the number of bytes queued for watchers.
@@ -337,21 +357,28 @@ impl WatchCacheState {
         queue: WatchQueueLimits,
     ) -> Result<CacheWatcher> {
         self.ensure_running()?;
-        let (initial, after) = match start {
+        let mut initial = VecDeque::new();
+        let mut after = self.revision;
+        match start {
             WatchStart::Current => {
-                (self.list(&filter, 0).0.into_iter().map(WatchMessage::added).collect(), self.revision)
+                let (entries, _) = self.list(&filter, 0);
+                initial = entries.into_iter().map(WatchMessage::added).collect();
             }
-            WatchStart::Now => (VecDeque::new(), self.revision),
+            WatchStart::Now => {}
             WatchStart::After(revision) => {
-                let missed = self.history.since(revision)?;
-                let missed = missed
-                    .filter_map(|c| Some(WatchMessage::Change(c.to_watch_event(filter.event_type(c)?))));
-                (missed.collect(), revision.max(self.revision))
+                for change in self.history.since(revision)? {
+                    if let Some(view) = filter.event_type(change) {
+                        initial.push_back(WatchMessage::Change(change.to_watch_event(view)));
+                    }
+                }
+                // The client may have seen a later revision on another server.
+                after = after.max(revision);
             }
-        };
+        }
+
         self.counts.initial_events += initial.len() as u64;
-        let source = self.dispatcher.channel_for(filter, bookmarks, queue);
-        Ok(CacheWatcher::new([self.revision, after], initial, source, Arc::clone(&self.last_fanout)))
+        let channel = self.dispatcher.channel_for(filter, bookmarks, queue);
+        Ok(CacheWatcher::new(self.revision, after, initial, channel, Arc::clone(&self.last_fanout)))
     }
 }
 
@@ -363,9 +390,14 @@ fn page<'a>(
 ) -> (Vec<Arc<CacheEntry>>, usize) {
     let below = candidates.take_while(|entry| entry.key.starts_with(&filter.prefix));
     let mut matching = below.filter(|entry| filter.matches(entry));
-    let page = matching.by_ref().take(if limit == 0 { usize::MAX } else { limit }).cloned().collect();
+    if limit == 0 {
+        return (matching.cloned().collect(), 0);
+    }
+
+    let page = matching.by_ref().take(limit).cloned().collect();
+    // With a selector, counting the rest would scan all objects for each page.
     let is_exact = filter.labels.is_empty() && filter.fields.is_empty();
-    (page, if limit == 0 { 0 } else { matching.take(if is_exact { usize::MAX } else { 1 }).count() })
+    (page, if is_exact { matching.count() } else { matching.take(1).count() })
 }
 
 /// Returns a callback that compresses the object of an evicted change, unless the object has changed again.

@@ -40,9 +40,11 @@ impl CachedObjectTotals {
         self.revision_sum = self.revision_sum.wrapping_add(revision);
 
         let Some(namespace) = keys::namespace(key) else { return };
-        match self.namespace_bytes.get_mut(namespace) {
-            Some(bytes) => *bytes += length,
-            None => _ = self.namespace_bytes.insert(namespace.into(), length),
+        // The entry API would allocate the key on every call.
+        if let Some(bytes) = self.namespace_bytes.get_mut(namespace) {
+            *bytes += length;
+        } else {
+            self.namespace_bytes.insert(namespace.into(), length);
         }
     }
 
@@ -52,9 +54,12 @@ impl CachedObjectTotals {
         self.revision_sum = self.revision_sum.wrapping_sub(entry.revision());
 
         let Some(namespace) = keys::namespace(&entry.key) else { return };
-        match self.namespace_bytes.get_mut(namespace) {
-            Some(bytes) if *bytes > entry.length() => *bytes -= entry.length(),
-            _ => _ = self.namespace_bytes.remove(namespace),
+        if let Some(bytes) = self.namespace_bytes.get_mut(namespace)
+            && *bytes > entry.length()
+        {
+            *bytes -= entry.length();
+        } else {
+            self.namespace_bytes.remove(namespace);
         }
     }
 
@@ -66,6 +71,6 @@ impl CachedObjectTotals {
     /// Returns whether the count and revision checksum match `objects`.
     pub(super) fn matches(&self, objects: &[KeyValue]) -> bool {
         let revision_sum = objects.iter().map(|object| object.mod_revision).fold(0, Revision::wrapping_add);
-        (self.objects, self.revision_sum) == (objects.len(), revision_sum)
+        self.objects == objects.len() && self.revision_sum == revision_sum
     }
 }

@@ -21,6 +21,9 @@ const SEND_COST_PER_WATCHER: Duration = Duration::from_micros(20);
 /// The additional batching delay while changes keep arriving, as a multiple of the time needed to send to all
 /// watchers once.
 const BUSY_DELAY_ROUNDS: u32 = 3;
+/// The number of watchers of a change below which there is no batching delay, and above which it stops growing.
+const MIN_BATCHED_FANOUT: usize = 100;
+const MAX_BATCHED_FANOUT: usize = 10_000;
 
 /// A message to a watcher: a watch event or a bookmark.
 #[derive(Debug, Clone)]
@@ -76,7 +79,8 @@ pub struct CacheWatcher {
 
 impl CacheWatcher {
     pub(super) fn new(
-        [revision, after]: [Revision; 2],
+        revision: Revision,
+        after: Revision,
         initial: VecDeque<WatchMessage>,
         channel: Arc<WatchChannel>,
         last_fanout: Arc<AtomicUsize>,
@@ -137,11 +141,11 @@ impl CacheWatcher {
     }
 
     /// Sleeps after a send so that changes are batched. Every send costs one system call per watcher, so
-    /// thousands of watchers would starve writers. There is no delay with fewer than 100 watchers, nor before
+    /// thousands of watchers would starve writers. There is no delay with few watchers, nor before
     /// the first change after an idle period.
     pub async fn batching_delay(&self) {
-        let last_fanout = self.last_fanout.load(Ordering::Relaxed).min(10_000);
-        if last_fanout < 100 {
+        let last_fanout = self.last_fanout.load(Ordering::Relaxed).min(MAX_BATCHED_FANOUT);
+        if last_fanout < MIN_BATCHED_FANOUT {
             return;
         }
         let round = SEND_COST_PER_WATCHER

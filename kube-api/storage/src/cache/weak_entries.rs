@@ -38,16 +38,22 @@ impl WatchCache {
             let kept = state.get(&kv.key).filter(|kept| kept.revision() == kv.mod_revision).cloned();
             kept.or_else(|| state.weak_entries.0.get(&kv.mod_revision)?.upgrade())
         };
-        cached.filter(|cached| cached.key == kv.key && cached.object().stored == kv.value).or_else(|| {
-            // A history-only cache does not decode its list, so a corrupt object is reported when first read.
-            let entry = if self.is_history_only() && !self.0.undecodable.lock().contains(&kv.key) {
-                self.0.decode_entry(kv)?
-            } else {
-                Arc::new(CacheEntry::new(self.kind(), kv.key, kv.value, kv.mod_revision).ok()?)
-            };
-            self.0.state.lock().weak_entries.add(&entry);
-            Some(entry)
-        })
+        // A transaction writes several keys at one revision, and a restored store reuses revisions.
+        if let Some(cached) = cached
+            && cached.key == kv.key
+            && cached.object().stored == kv.value
+        {
+            return Some(cached);
+        }
+
+        // A history-only cache does not decode its list, so a corrupt object is reported when first read.
+        let entry = if self.is_history_only() && !self.0.undecodable.lock().contains(&kv.key) {
+            self.0.decode_entry(kv)?
+        } else {
+            Arc::new(CacheEntry::new(self.kind(), kv.key, kv.value, kv.mod_revision).ok()?)
+        };
+        self.0.state.lock().weak_entries.add(&entry);
+        Some(entry)
     }
 }
 

@@ -4,11 +4,11 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use kube_api_http::request::ObjectRepresentation;
 use parking_lot::Mutex;
 
 use super::ResponseFormat;
 use crate::cache::{CacheEntry, WatchEventType};
-use kube_api_http::request::ObjectRepresentation;
 
 /// The size limit of the cache of encoded watch events, measured as the JSON size of their objects.
 const MAX_CACHED_BYTES: usize = 4 * 1024 * 1024;
@@ -18,9 +18,15 @@ const MAX_CACHED_BYTES: usize = 4 * 1024 * 1024;
 #[derive(Debug, Default)]
 pub struct WatchFrameCache(Mutex<RecentWatchFrames>);
 
-/// Identifies an encoded watch event: the cache entry's memory address, the event type, the representation
-/// (object, Table or metadata) and the wire format.
-type WatchFrameKey = (usize, WatchEventType, ObjectRepresentation, ResponseFormat);
+/// Identifies an encoded watch event.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+struct WatchFrameKey {
+    /// The memory address of the cache entry.
+    entry: usize,
+    change: WatchEventType,
+    form: ObjectRepresentation,
+    format: ResponseFormat,
+}
 
 #[derive(Debug, Default)]
 struct RecentWatchFrames {
@@ -47,10 +53,12 @@ impl WatchFrameCache {
         &self,
         entry: &Arc<CacheEntry>,
         change: WatchEventType,
-        (form, format): (ObjectRepresentation, ResponseFormat),
+        form: ObjectRepresentation,
+        format: ResponseFormat,
         encode: impl FnOnce() -> Option<Bytes>,
     ) -> Option<Bytes> {
-        let key = (Arc::as_ptr(entry).addr(), change, form, format);
+        let key = WatchFrameKey { entry: Arc::as_ptr(entry).addr(), change, form, format };
+        // The cache's lock is released first, so that only the watchers of this event wait for its encoding.
         let frame = self.0.lock().get_or_insert(key, entry);
         frame.encoded.get_or_init(encode).clone()
     }
@@ -87,9 +95,12 @@ mod tests {
     #[test]
     fn watch_frame_is_encoded_once_until_evicted() {
         let frames = WatchFrameCache::default();
-        let form = (ObjectRepresentation::Object, ResponseFormat::Protobuf);
         let get = |entry: &Arc<CacheEntry>, change, encoded: &'static str| {
-            frames.get(entry, change, form, || Some(encoded.into())).unwrap()
+            frames
+                .get(entry, change, ObjectRepresentation::Object, ResponseFormat::Protobuf, || {
+                    Some(encoded.into())
+                })
+                .unwrap()
         };
         let first = entry(1);
         assert_eq!(get(&first, WatchEventType::Added, "one"), "one");

@@ -4,6 +4,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kube_api_http::body::Body;
+use kube_api_http::request::ObjectRepresentation;
 use kube_api_schema::chunked::ChunkedList;
 use kube_api_schema::json_writer::{self, FieldOrder};
 use kube_api_schema::nesting;
@@ -12,8 +14,10 @@ use serde_json::{Map, Value};
 use super::ResponseFormat;
 use super::format::CBOR_MAGIC;
 use crate::cache::CacheEntry;
-use kube_api_http::body::Body;
-use kube_api_http::request::ObjectRepresentation;
+
+/// The initial bytes of a CBOR map with a one-byte length, and of an array with a four-byte length.
+const CBOR_MAP_U8: u8 = 0xb8;
+const CBOR_ARRAY_U32: u8 = 0x9a;
 
 /// The parts of a list response other than its items.
 #[derive(Debug)]
@@ -69,12 +73,13 @@ fn parse_entry(entry: &CacheEntry) -> Option<Value> {
 fn yaml_head_and_tail(fields: &Value, name: &str, count: usize) -> (Vec<u8>, Bytes) {
     let fields = fields.as_object().into_iter().flatten().map(|(key, value)| (key.clone(), value.clone()));
     let (before, after): (Map<_, _>, Map<_, _>) = fields.partition(|(key, _)| key.as_str() < name);
-    let text = |fields: Map<String, Value>| match fields.is_empty() {
-        true => String::new(),
-        false => yaml(&Value::Object(fields)),
-    };
     let none = if count == 0 { " []" } else { "" };
-    (format!("{}{name}:{none}\n", text(before)).into_bytes(), text(after).into())
+    (format!("{}{name}:{none}\n", yaml_fields(before)).into_bytes(), yaml_fields(after).into())
+}
+
+/// Encodes fields without the `{}` of an empty map.
+fn yaml_fields(fields: Map<String, Value>) -> String {
+    if fields.is_empty() { String::new() } else { yaml(&Value::Object(fields)) }
 }
 
 fn yaml(value: &Value) -> String {
@@ -110,14 +115,14 @@ fn cbor_head(fields: &Value, name: &str, count: usize) -> Vec<u8> {
     let empty = Map::new();
     let fields = fields.as_object().unwrap_or(&empty);
     let mut out = CBOR_MAGIC.to_vec();
-    out.push(0xb8);
+    out.push(CBOR_MAP_U8);
     out.push(u8::try_from(fields.len() + 1).unwrap_or(u8::MAX));
     for (key, value) in fields {
         out.extend_from_slice(&cbor(&key.as_str().into()));
         out.extend_from_slice(&cbor(value));
     }
     out.extend_from_slice(&cbor(&name.into()));
-    out.push(0x9a);
+    out.push(CBOR_ARRAY_U32);
     out.extend_from_slice(&u32::try_from(count).unwrap_or(u32::MAX).to_be_bytes());
     out
 }

@@ -16,13 +16,16 @@ pub fn indent_response(response: Response<Body>) -> Response<Body> {
         return response;
     }
 
-    let indent = |body: Body| match body.into_chunks() {
+    response.map(|body| body.map_contents(indent_body))
+}
+
+fn indent_body(body: Body) -> Body {
+    match body.into_chunks() {
         Ok(chunks) => {
             Body::lazy(IndentedChunks { input: chunks.flatten(), depth: 0, state: State::Between }, None)
         }
         Err(stream) => stream,
-    };
-    response.map(|body| body.map_contents(indent))
+    }
 }
 
 struct IndentedChunks {
@@ -50,7 +53,7 @@ impl Iterator for IndentedChunks {
         {
             self.write(byte, &mut out);
         }
-        (!out.is_empty()).then(|| out.into())
+        if out.is_empty() { None } else { Some(out.into()) }
     }
 }
 
@@ -68,7 +71,10 @@ impl IndentedChunks {
 
     fn write_outside_string(&mut self, byte: u8, out: &mut Vec<u8>) {
         let closes = matches!(byte, b'}' | b']');
-        self.depth = self.depth.saturating_sub(closes.into());
+        if closes {
+            self.depth = self.depth.saturating_sub(1);
+        }
+        // The first member and the closing bracket each start a line, unless there is no member.
         if closes != (self.state == State::Opened) {
             self.new_line(out);
         }

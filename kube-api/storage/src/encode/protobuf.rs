@@ -72,12 +72,20 @@ impl ProtobufWatchEncoder {
 pub(super) async fn encode_list(header: &ListEnvelope, entries: Vec<Arc<CacheEntry>>) -> Body {
     let Some(list) = ProtobufListEncoder::new(&header.fields) else { return Body::empty() };
     let mut encoder = CachedItemEncoder::new(list.item, header.form);
-    encoder.compressor = (entries.len() >= MIN_COMPRESSED_ITEMS).then(DeltaCompressor::default);
+    if entries.len() >= MIN_COMPRESSED_ITEMS {
+        encoder.compressor = Some(DeltaCompressor::default());
+    }
+
+    // A protobuf message states its length first, so the items are measured before any is sent.
     let (length, reused) = encoder.measure(&entries).await;
     let head = list.encode_head(&header.fields, length as u64);
+
     let mut reused = reused.into_iter().peekable();
     let items = entries.into_iter().enumerate().filter_map(move |(at, entry)| {
-        reused.next_if(|(index, _)| *index == at).map(|(_, item)| item).or_else(|| encoder.encode(&entry))
+        match reused.next_if(|(index, _)| *index == at) {
+            Some((_, item)) => Some(item),
+            None => encoder.encode(&entry),
+        }
     });
     let mut chunks =
         ChunkedList::with_separator(head, b"", items, Bytes::from_static(ProtobufListEncoder::TAIL));
@@ -112,13 +120,16 @@ impl CachedItemEncoder {
         let json = entry.bytes();
         let encoded = self.encoder.encode(&json)?;
         entry.protobuf.lengths[self.form].store(encoded.len().try_into().ok()?, Ordering::Relaxed);
+
         // A delta's base is a copy of another object, which remains after that object is deleted.
-        let delta = self.compressor.as_mut().filter(|_| !is_stored_secret(&json)).and_then(|compressor| {
-            entry.protobuf.deltas[self.form]
-                .get_or_init(|| compressor.compress(&encoded).map(Arc::new))
-                .clone()
-        });
-        Some(delta.map_or(Item::Plain(encoded), Item::Delta))
+        if let Some(compressor) = &mut self.compressor
+            && !is_stored_secret(&json)
+            && let Some(delta) =
+                entry.protobuf.deltas[self.form].get_or_init(|| compressor.compress(&encoded).map(Arc::new))
+        {
+            return Some(Item::Delta(Arc::clone(delta)));
+        }
+        Some(Item::Plain(encoded))
     }
 
     /// Returns the entry's delta, and compresses the next objects against the same base.

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response};
+use kube_api_http::body::Body;
 use kube_api_schema::{nesting, protobuf};
 
 use super::ResponseFormat;
-use kube_api_http::body::Body;
 
 /// Re-encodes a JSON response in `format`. Non-JSON responses, and objects that `format` cannot represent,
 /// keep their body and `Content-Type`.
@@ -33,8 +33,11 @@ pub fn encode_response(format: ResponseFormat, response: Response<Body>) -> Resp
 }
 
 fn encode_document(format: ResponseFormat, json: &[u8]) -> Option<Bytes> {
-    let stored = (format == ResponseFormat::Protobuf)
-        .then(|| protobuf::encode_stored(json.trim_ascii_end()))
-        .flatten();
-    stored.map(Bytes::from).or_else(|| format.encode(&nesting::parse(json).ok()?))
+    // Protobuf can usually be written straight from the text.
+    if format == ResponseFormat::Protobuf
+        && let Some(encoded) = protobuf::encode_stored(json.trim_ascii_end())
+    {
+        return Some(encoded.into());
+    }
+    format.encode(&nesting::parse(json).ok()?)
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Cipher;
+use super::error::TransformError;
 use super::kms::KmsProvider;
 
 /// The prefix of every encrypted value, which no plain object starts with.
@@ -20,8 +21,12 @@ pub(super) enum EncryptionProvider {
     Kms(Arc<KmsProvider>),
 }
 
-/// A key's name, with a trailing colon, and its cipher.
-pub(super) type NamedCipher = (String, Box<dyn Cipher>);
+/// One key of a [`StaticKeyProvider`].
+pub(super) struct NamedCipher {
+    /// The key's name followed by a colon, as it appears in a stored value.
+    pub(super) prefix: String,
+    pub(super) cipher: Box<dyn Cipher>,
+}
 
 /// The keys of an `aescbc`, `aesgcm` or `secretbox` provider. An encrypted value is prefixed with the name of
 /// its key.
@@ -38,8 +43,13 @@ impl fmt::Debug for StaticKeyProvider {
     }
 }
 
-/// A decrypted value, and whether it is stale: not encrypted with the current write key.
-pub(super) type DecryptedValue = (Bytes, bool);
+/// The plaintext of a stored value.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct DecryptedValue {
+    pub(super) plain: Bytes,
+    /// Whether a write would use another key or provider than the one that this value was stored with.
+    pub(super) is_stale: bool,
+}
 
 impl EncryptionProvider {
     fn prefix(&self) -> &str {
@@ -57,98 +67,108 @@ impl EncryptionProvider {
         }
     }
 
-    async fn decrypt(&self, data: &[u8], storage_key: &[u8]) -> Result<DecryptedValue, String> {
+    async fn decrypt(&self, data: &[u8], storage_key: &[u8]) -> Result<DecryptedValue, TransformError> {
         match self {
-            Self::Identity => Ok((Bytes::copy_from_slice(data), false)),
+            Self::Identity => Ok(DecryptedValue { plain: Bytes::copy_from_slice(data), is_stale: false }),
             Self::StaticKeys(keys) => keys.decrypt(data, storage_key),
-            Self::Kms(service) => service.decrypt(data, storage_key).await,
+            Self::Kms(service) => Ok(service.decrypt(data, storage_key).await?),
         }
     }
 
-    fn encrypt(&self, data: &[u8], storage_key: &[u8]) -> Result<Vec<u8>, String> {
-        let (name, ciphertext) = match self {
-            Self::Identity => ("", data.to_vec()),
-            Self::StaticKeys(keys) => {
-                let (name, cipher) = keys.keys.first().ok_or("the provider has no keys")?;
-                (name.as_str(), cipher.seal(data, storage_key)?)
+    fn encrypt(&self, data: &Bytes, storage_key: &[u8]) -> Result<Bytes, TransformError> {
+        match self {
+            Self::Identity => Ok(data.clone()),
+            Self::StaticKeys(provider) => {
+                let key = provider.keys.first().ok_or(TransformError::NoKeys)?;
+                let ciphertext = key.cipher.seal(data, storage_key)?;
+                Ok([provider.prefix.as_bytes(), key.prefix.as_bytes(), &ciphertext].concat().into())
             }
-            Self::Kms(service) => ("", service.encrypt(data, storage_key)?),
-        };
-        Ok([self.prefix().as_bytes(), name.as_bytes(), &ciphertext].concat())
+            Self::Kms(service) => {
+                let ciphertext = service.encrypt(data, storage_key)?;
+                Ok([service.prefix().as_bytes(), &ciphertext].concat().into())
+            }
+        }
     }
 }
 
 impl StaticKeyProvider {
-    fn decrypt(&self, data: &[u8], storage_key: &[u8]) -> Result<DecryptedValue, String> {
+    fn decrypt(&self, data: &[u8], storage_key: &[u8]) -> Result<DecryptedValue, TransformError> {
         let mut errors = Vec::new();
-        for (at, (name, cipher)) in self.keys.iter().enumerate() {
-            if let Some(data) = data.strip_prefix(name.as_bytes()) {
-                match cipher.open(data, storage_key) {
-                    Ok(plain) => return Ok((plain.into(), at > 0)),
-                    Err(error) => errors.push(error),
-                }
+        for (index, key) in self.keys.iter().enumerate() {
+            let Some(ciphertext) = data.strip_prefix(key.prefix.as_bytes()) else { continue };
+            match key.cipher.open(ciphertext, storage_key) {
+                Ok(plain) => return Ok(DecryptedValue { plain: plain.into(), is_stale: index > 0 }),
+                Err(error) => errors.push(error.into()),
             }
         }
-        let unknown =
-            || format!("no matching key was found for the provided {} transformer", self.transformer_name);
-        Err(if errors.is_empty() { unknown() } else { aggregate_errors(&errors) })
+
+        if errors.is_empty() {
+            return Err(TransformError::UnknownKey { transformer: self.transformer_name });
+        }
+        Err(TransformError::AllFailed(errors))
     }
 }
 
 /// The ordered encryption providers of one resource.
 #[derive(Debug, Clone, Default)]
-pub(super) struct ProviderChain(pub(super) Vec<Arc<EncryptionProvider>>);
+pub(super) struct ProviderChain {
+    pub(super) providers: Vec<Arc<EncryptionProvider>>,
+}
 
 impl ProviderChain {
     /// Decrypts a value. An old and a new key may share a name, so a failure does not stop the remaining
     /// providers from being tried.
-    pub(super) async fn decrypt(&self, data: &Bytes, storage_key: &[u8]) -> Result<DecryptedValue, String> {
+    pub(super) async fn decrypt(
+        &self,
+        data: &Bytes,
+        storage_key: &[u8],
+    ) -> Result<DecryptedValue, TransformError> {
         let mut errors = Vec::new();
-        for (at, provider) in self.0.iter().enumerate() {
+        for (index, provider) in self.providers.iter().enumerate() {
+            let is_write_provider = index == 0;
             if matches!(**provider, EncryptionProvider::Identity) {
+                // Its empty prefix matches everything, but ciphertext is for a later provider.
                 if data.starts_with(ENCRYPTED_PREFIX) {
                     continue;
                 }
-                return Ok((data.clone(), at > 0));
+                return Ok(DecryptedValue { plain: data.clone(), is_stale: !is_write_provider });
             }
+
             let Some(rest) = data.strip_prefix(provider.prefix().as_bytes()) else { continue };
             match provider.decrypt(rest, storage_key).await {
-                Ok((plain, is_stale)) => return Ok((plain, is_stale || at > 0)),
+                Ok(mut value) => {
+                    value.is_stale |= !is_write_provider;
+                    return Ok(value);
+                }
                 Err(error) => errors.push(error),
             }
         }
-        Err(if errors.is_empty() { "no matching prefix found".to_owned() } else { aggregate_errors(&errors) })
+
+        if errors.is_empty() {
+            return Err(TransformError::UnknownProvider);
+        }
+        Err(TransformError::AllFailed(errors))
     }
 
     /// Returns whether a value was encrypted by a KMS provider that is currently unhealthy.
     pub(super) fn needs_unhealthy_kms(&self, data: &[u8]) -> bool {
-        let mut services = self.0.iter().filter_map(|provider| provider.kms());
+        let mut services = self.providers.iter().filter_map(|provider| provider.kms());
         services.any(|service| !service.is_healthy() && data.starts_with(service.prefix().as_bytes()))
     }
 
     /// Encrypts a value with the first provider.
-    pub(super) fn encrypt(&self, data: &Bytes, storage_key: &[u8]) -> Result<Bytes, String> {
-        match self.0.first() {
-            Some(provider) if !matches!(**provider, EncryptionProvider::Identity) => {
-                provider.encrypt(data, storage_key).map(Bytes::from)
-            }
-            _ => Ok(data.clone()),
+    pub(super) fn encrypt(&self, data: &Bytes, storage_key: &[u8]) -> Result<Bytes, TransformError> {
+        match self.providers.first() {
+            Some(provider) => provider.encrypt(data, storage_key),
+            None => Ok(data.clone()),
         }
     }
 }
 
 /// Reads a value of a resource that has no encryption configured. Fails if the value is encrypted.
-pub(super) fn read_unencrypted(data: &Bytes) -> Result<DecryptedValue, String> {
+pub(super) fn read_unencrypted(data: &Bytes) -> Result<DecryptedValue, TransformError> {
     if data.starts_with(ENCRYPTED_PREFIX) {
-        return Err("identity transformer tried to read encrypted data".to_owned());
+        return Err(TransformError::UnexpectedCiphertext);
     }
-    Ok((data.clone(), false))
-}
-
-/// Joins several errors into one message, like upstream's aggregate errors.
-pub(super) fn aggregate_errors(errors: &[String]) -> String {
-    match errors {
-        [one] => one.clone(),
-        several => format!("[{}]", several.join(", ")),
-    }
+    Ok(DecryptedValue { plain: data.clone(), is_stale: false })
 }

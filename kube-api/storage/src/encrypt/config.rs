@@ -1,8 +1,9 @@
 //! Parses the `EncryptionConfiguration` file.
 
-use kube_api_schema::decode;
-use kube_api_schema::decode::MediaType;
+use kube_api_schema::decode::{self, MediaType};
 use serde::Deserialize;
+
+use super::error::ParseError;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -79,21 +80,15 @@ fn three_seconds() -> String {
 }
 
 impl EncryptionConfiguration {
-    pub(super) fn parse(text: &[u8]) -> Result<Self, String> {
-        let parse_error = |error: &dyn std::fmt::Display| {
-            format!(
-                "error while parsing file: error decoding encryption provider configuration file: {error}"
-            )
-        };
-        let decoded = decode::decode(text, MediaType::Yaml).map_err(|error| parse_error(&error))?;
+    pub(super) fn parse(text: &[u8]) -> Result<Self, ParseError> {
+        let decoded = decode::decode(text, MediaType::Yaml)?;
         if let Some(duplicate) = decoded.duplicates.first() {
-            return Err(parse_error(&format!("key {duplicate:?} already set in map")));
+            return Err(ParseError::DuplicateKey(duplicate.clone()));
         }
-        let config: Self = serde_json::from_value(decoded.value).map_err(|error| parse_error(&error))?;
+
+        let config: Self = serde_json::from_value(decoded.value)?;
         if config.api_version != "apiserver.config.k8s.io/v1" || config.kind != "EncryptionConfiguration" {
-            let version = &config.api_version;
-            let kind = &config.kind;
-            return Err(parse_error(&format!("no kind {kind:?} is registered for version {version:?}")));
+            return Err(ParseError::UnknownKind { kind: config.kind, version: config.api_version });
         }
         Ok(config)
     }

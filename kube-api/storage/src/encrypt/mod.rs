@@ -3,6 +3,7 @@
 mod aes;
 mod chain;
 mod config;
+mod error;
 mod kms;
 mod rules;
 mod secretbox;
@@ -20,13 +21,17 @@ use std::time::Duration;
 use kube_api_schema::error::{Error, Result};
 use kube_shared_base::next_poll;
 use parking_lot::RwLock;
+use ring::rand::{SecureRandom, SystemRandom};
 use sha2::{Digest, Sha256};
 
 use crate::reload::ConfigReloadMetrics;
+use crate::stock::UpstreamKeyTranslation;
+use error::CipherError;
 use rules::EncryptionRules;
 use tasks::EncryptionTasks;
 
 pub(crate) use chain::ENCRYPTED_PREFIX;
+pub(crate) use error::TransformError;
 pub use store::EncryptedStore;
 
 /// The default interval for polling the configuration file for changes.
@@ -34,8 +39,8 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Encrypts and decrypts with a single key. `aad` is the storage key, as additional authenticated data.
 trait Cipher: Send + Sync {
-    fn seal(&self, data: &[u8], aad: &[u8]) -> Result<Vec<u8>, String>;
-    fn open(&self, data: &[u8], aad: &[u8]) -> Result<Vec<u8>, String>;
+    fn seal(&self, data: &[u8], aad: &[u8]) -> Result<Vec<u8>, CipherError>;
+    fn open(&self, data: &[u8], aad: &[u8]) -> Result<Vec<u8>, CipherError>;
 }
 
 /// A loaded `EncryptionConfiguration`. Cheap to clone.
@@ -77,14 +82,25 @@ trait Cipher: Send + Sync {
 /// # }
 /// ```
 #[derive(Debug, Clone)]
-pub struct Encryption(Arc<EncryptionState>, Option<crate::stock::UpstreamKeyTranslation>);
+pub struct Encryption {
+    state: Arc<EncryptionState>,
+    /// Set if the store has upstream's layout, whose keys are then the authenticated data.
+    upstream_keys: Option<UpstreamKeyTranslation>,
+}
 
 #[derive(Debug)]
 struct EncryptionState {
     path: PathBuf,
-    current: RwLock<(Arc<EncryptionRules>, EncryptionConfigHash)>,
+    current: RwLock<ActiveConfig>,
     reloads: Arc<ConfigReloadMetrics>,
     tasks: EncryptionTasks,
+}
+
+/// The last valid contents of the configuration file.
+#[derive(Debug)]
+struct ActiveConfig {
+    rules: Arc<EncryptionRules>,
+    hash: EncryptionConfigHash,
 }
 
 /// A hash of the configuration file, which detects changes without retaining the keys in it.
@@ -101,10 +117,9 @@ impl Encryption {
         let tasks = EncryptionTasks::default();
         let rules = EncryptionRules::from_config(&text, &tasks).await.map_err(Error::bad_request)?;
         let reloads = Arc::new(ConfigReloadMetrics::new("encryption", &text));
-        Ok(Self(
-            Arc::new(EncryptionState { path, current: RwLock::new((Arc::new(rules), hash)), reloads, tasks }),
-            None,
-        ))
+        let current = RwLock::new(ActiveConfig { rules: Arc::new(rules), hash });
+        let state = Arc::new(EncryptionState { path, current, reloads, tasks });
+        Ok(Self { state, upstream_keys: None })
     }
 
     /// Polls the file every minute, and applies changes if they are valid. Must be called within a tokio runtime.
@@ -116,7 +131,7 @@ impl Encryption {
     /// Reloads the file as [`reloading`](Self::reloading) does, at this interval.
     #[must_use]
     pub fn reloading_every(self, interval: Duration) -> Self {
-        self.0.tasks.spawn(reload_loop(Arc::downgrade(&self.0), interval));
+        self.state.tasks.spawn(reload_loop(Arc::downgrade(&self.state), interval));
         self
     }
 
@@ -124,23 +139,23 @@ impl Encryption {
     /// additional authenticated data.
     #[must_use]
     #[doc(hidden)]
-    pub fn with_keys(self, keys: Option<crate::stock::UpstreamKeyTranslation>) -> Self {
-        Self(self.0, keys)
+    pub fn with_keys(self, upstream_keys: Option<UpstreamKeyTranslation>) -> Self {
+        Self { upstream_keys, ..self }
     }
 
     fn rules(&self) -> Arc<EncryptionRules> {
-        Arc::clone(&self.0.current.read().0)
+        Arc::clone(&self.state.current.read().rules)
     }
 
     /// Returns the reload metrics of the configuration file.
     #[doc(hidden)]
     pub fn reloads(&self) -> Arc<ConfigReloadMetrics> {
-        Arc::clone(&self.0.reloads)
+        Arc::clone(&self.state.reloads)
     }
 
     /// Resolves when a KMS health probe or the reloading of the file has panicked.
     pub fn failure(&self) -> impl Future<Output = ()> + Send + use<> {
-        self.0.tasks.failure()
+        self.state.tasks.failure()
     }
 
     /// Returns whether every KMS provider is healthy, or `None` if there are none.
@@ -162,14 +177,17 @@ impl EncryptionState {
     /// Reloads the configuration file, and returns whether it had changed.
     async fn reload(&self) -> Result<bool> {
         let (text, hash) = read_config_file(&self.path).await?;
-        if hash == self.current.read().1 {
+        if hash == self.current.read().hash {
             return Ok(false);
         }
+
         let rules = EncryptionRules::from_config(&text, &self.tasks).await.map_err(Error::bad_request)?;
+        // The providers that work stay in use until their replacements do.
         if rules.health() == Some(false) {
             return Err(Error::Unavailable("KMS provider is unhealthy".to_owned()));
         }
-        *self.current.write() = (Arc::new(rules), hash);
+
+        *self.current.write() = ActiveConfig { rules: Arc::new(rules), hash };
         self.reloads.record(Some(&text));
         Ok(true)
     }
@@ -206,11 +224,8 @@ async fn read_config_file(path: &Path) -> Result<(Vec<u8>, EncryptionConfigHash)
 }
 
 /// Returns cryptographically secure random bytes.
-fn random_bytes<const N: usize>() -> Result<[u8; N], String> {
-    use ring::rand::{SecureRandom, SystemRandom};
+fn random_bytes<const N: usize>() -> Result<[u8; N], CipherError> {
     let mut bytes = [0; N];
-    SystemRandom::new().fill(&mut bytes).map_err(|_| "unable to read sufficient random bytes".to_owned())?;
+    SystemRandom::new().fill(&mut bytes).map_err(|_| CipherError::Random)?;
     Ok(bytes)
 }
-
-const TOO_SHORT: &str = "the stored data was shorter than the required size";

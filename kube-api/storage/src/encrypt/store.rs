@@ -13,9 +13,8 @@ use kube_store::{
     WatchResponse, WatchStream,
 };
 
-use super::Encryption;
 use super::chain::{DecryptedValue, read_unencrypted};
-use crate::grpc::is_transient;
+use super::{Encryption, TransformError};
 use crate::stock::StoreTranslation;
 
 /// Wraps another store, encrypting writes and decrypting reads. Values cannot be compared in transactions,
@@ -27,17 +26,20 @@ pub struct EncryptedStore {
 }
 
 /// Builds the error for stored data that cannot be decrypted.
-fn corrupt(what: String) -> Error {
-    Error::Corrupt { what }
+fn corrupt(error: TransformError) -> Error {
+    Error::Corrupt { what: error.to_string() }
 }
 
 impl Encryption {
     /// Returns the key as it appears in the underlying store, which an encrypted value is bound to.
     fn storage_key(&self, key: &Bytes) -> Bytes {
-        self.1.as_ref().map_or_else(|| key.clone(), |keys| keys.key(key))
+        match &self.upstream_keys {
+            Some(translation) => translation.key(key),
+            None => key.clone(),
+        }
     }
 
-    async fn decrypt_value(&self, key: &Bytes, value: &Bytes) -> Result<DecryptedValue, String> {
+    async fn decrypt_value(&self, key: &Bytes, value: &Bytes) -> Result<DecryptedValue, TransformError> {
         match self.rules().chain_for_key(key) {
             Some(chain) => chain.decrypt(value, &self.storage_key(key)).await,
             None => read_unencrypted(value),
@@ -46,32 +48,33 @@ impl Encryption {
 
     /// Checks that a stored value can be decrypted. A KMS plugin that is unreachable, slow or throttled is
     /// assumed to have the encryption key, since the plugin often runs in a pod of this cluster.
-    pub(crate) async fn check_decryptable(&self, found: &KeyValue) -> Result<(), String> {
-        if self.rules().chain_for_key(&found.key).is_some_and(|chain| chain.needs_unhealthy_kms(&found.value))
+    pub(crate) async fn check_decryptable(&self, found: &KeyValue) -> Result<(), TransformError> {
+        if let Some(chain) = self.rules().chain_for_key(&found.key)
+            && chain.needs_unhealthy_kms(&found.value)
         {
             return Ok(());
         }
-        let (plain, _) = match self.decrypt_value(&found.key, &found.value).await {
-            Err(error) if is_transient(&error) => {
-                tracing::warn!(error, "some objects are unreadable until the KMS plugin answers");
+
+        let plain = match self.decrypt_value(&found.key, &found.value).await {
+            Ok(value) => value.plain,
+            Err(error) if error.is_transient() => {
+                tracing::warn!(%error, "some objects are unreadable until the KMS plugin answers");
                 return Ok(());
             }
-            decrypted => decrypted?,
+            Err(error) => return Err(error),
         };
 
         // With a wrong key, `aescbc` may return garbage instead of an error.
         let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(&plain).is_ok();
-        if is_json || plain == found.value || (self.1.is_some() && plain.starts_with(b"k8s\0")) {
-            Ok(())
-        } else {
-            Err("what was decrypted is not JSON".to_owned())
-        }
+        let is_upstream_protobuf = self.upstream_keys.is_some() && plain.starts_with(b"k8s\0");
+        let was_unencrypted = plain == found.value;
+        if is_json || is_upstream_protobuf || was_unencrypted { Ok(()) } else { Err(TransformError::Garbage) }
     }
 
-    async fn decrypt(&self, kv: &mut KeyValue) -> Result<(), String> {
+    async fn decrypt(&self, kv: &mut KeyValue) -> Result<(), TransformError> {
         // Keys-only results and delete events have no value.
         if !kv.value.is_empty() {
-            kv.value = self.decrypt_value(&kv.key, &kv.value).await?.0;
+            kv.value = self.decrypt_value(&kv.key, &kv.value).await?.plain;
         }
         Ok(())
     }
@@ -81,7 +84,7 @@ impl Encryption {
         for kv in kvs.into_iter().collect::<Vec<_>>() {
             if let Err(reason) = self.decrypt(kv).await {
                 let key = String::from_utf8_lossy(&kv.key);
-                return Err(corrupt(format!("unable to transform key {key:?}: {reason}")));
+                return Err(Error::Corrupt { what: format!("unable to transform key {key:?}: {reason}") });
             }
         }
         Ok(())
@@ -92,9 +95,9 @@ impl Encryption {
             match op {
                 Op::Put(put) if !put.ignore_value => {
                     if let Some(chain) = self.rules().chain_for_key(&put.key) {
-                        let unavailable = |reason| Error::Unavailable { reason };
-                        put.value =
-                            chain.encrypt(&put.value, &self.storage_key(&put.key)).map_err(unavailable)?;
+                        put.value = chain
+                            .encrypt(&put.value, &self.storage_key(&put.key))
+                            .map_err(|error| Error::Unavailable { reason: error.to_string() })?;
                     }
                 }
                 Op::Txn(inner) => self.encrypt(inner)?,
@@ -146,7 +149,8 @@ impl EncryptedStore {
     /// object should be rewritten.
     pub async fn is_stale(&self, key: &Bytes) -> Result<bool> {
         let Some(found) = self.inner.get(key.clone()).await? else { return Ok(false) };
-        Ok(self.encryption.decrypt_value(key, &found.value).await.map_err(corrupt)?.1)
+        let value = self.encryption.decrypt_value(key, &found.value).await.map_err(corrupt)?;
+        Ok(value.is_stale)
     }
 }
 
@@ -186,7 +190,7 @@ impl Store for EncryptedStore {
                     Ok(response) => encryption.decrypt_events(response).await,
                     Err(error) => Err(error),
                 };
-                let next = response.is_ok().then_some(stream);
+                let next = if response.is_ok() { Some(stream) } else { None };
                 Some((response, next))
             }
         });

@@ -158,7 +158,7 @@ async fn encryption_decrypts_values_written_by_upstream() {
         .await;
         let rules = rules.unwrap();
         let chain = rules.chain_for_key(STORAGE_KEY.as_bytes()).unwrap();
-        let (plain, is_stale) =
+        let chain::DecryptedValue { plain, is_stale } =
             chain.decrypt(&STANDARD.decode(stored).unwrap().into(), key.as_bytes()).await.unwrap();
         assert!(plain.starts_with(b"k8s\0\n") && !is_stale, "{plain:?}");
     }
@@ -225,8 +225,10 @@ async fn encryption_config_errors_are_reported_without_secrets() {
             "resource \"pods\" is masked by earlier rule \"*.\"",
         ),
     ] {
-        let error =
-            EncryptionRules::from_config(text.as_bytes(), &EncryptionTasks::default()).await.unwrap_err();
+        let error = EncryptionRules::from_config(text.as_bytes(), &EncryptionTasks::default())
+            .await
+            .unwrap_err()
+            .to_string();
         assert!(error.contains(expected) && !error.contains("c2hvcnQ"), "{error}");
     }
 }
@@ -239,11 +241,11 @@ async fn encryption_config_reloads_only_when_valid() {
     let encryption = Encryption::open(file.path()).await.unwrap();
     let plain = Arc::new(MemoryStore::new());
     let store = EncryptedStore::new(Arc::clone(&plain) as Arc<dyn kube_store::Store>, encryption.clone());
-    assert!(!encryption.0.reload().await.unwrap());
+    assert!(!encryption.state.reload().await.unwrap());
     write(&[]);
-    encryption.0.reload().await.unwrap_err();
+    encryption.state.reload().await.unwrap_err();
     write(&[keys("aesgcm", &[("key2", KEY_B), ("key1", KEY_A)])]);
-    assert!(encryption.0.reload().await.unwrap());
+    assert!(encryption.state.reload().await.unwrap());
     store.put(STORAGE_KEY, OBJECT).await.unwrap();
     assert!(raw(&plain, STORAGE_KEY).await.starts_with(b"k8s:enc:aesgcm:v1:key2:"));
 }

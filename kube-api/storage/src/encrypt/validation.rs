@@ -10,55 +10,63 @@ use serde_json::json;
 use super::config::{
     EncryptionConfiguration, KeyConfiguration, KeysConfiguration, KmsConfiguration, ProviderConfiguration,
 };
-use super::rules::{GroupResourcePattern, parse_resource};
+use super::rules::ResourcePattern;
 
+/// Stands for a key in an error message.
 const REDACTED: &str = "REDACTED";
+const AES_KEY_SIZES: &[usize] = &[16, 24, 32];
+const SECRETBOX_KEY_SIZES: &[usize] = &[32];
 
 pub(super) fn validate(configuration: &EncryptionConfiguration) -> Vec<FieldError> {
     if configuration.resources.is_empty() {
         return vec![FieldError::required("resources", "at least one resources is required")];
     }
+
     let mut errors = Vec::new();
     let mut kms_names = BTreeSet::new();
-    for (at, entry) in configuration.resources.iter().enumerate() {
-        let resources = format!("resources[{at}].resources");
-        let providers = format!("resources[{at}].providers");
+    for (index, entry) in configuration.resources.iter().enumerate() {
+        let path = format!("resources[{index}].resources");
         if entry.resources.is_empty() {
-            errors.push(FieldError::required(&*resources, format!("at least one {resources} is required")));
+            errors.push(FieldError::required(&*path, format!("at least one {path} is required")));
         }
-        errors.extend(validate_no_overlap(&entry.resources, &resources));
-        for (at, name) in entry.resources.iter().enumerate() {
-            let message = resource_name_error(name);
-            errors
-                .extend(message.map(|c| FieldError::invalid(format!("{resources}[{at}]"), name.as_str(), c)));
+        errors.extend(validate_no_overlap(&entry.resources, &path));
+        for (index, name) in entry.resources.iter().enumerate() {
+            if let Some(detail) = resource_name_error(name) {
+                errors.push(FieldError::invalid(format!("{path}[{index}]"), name.as_str(), detail));
+            }
         }
+
+        let path = format!("resources[{index}].providers");
         if entry.providers.is_empty() {
-            errors.push(FieldError::required(&*providers, format!("at least one {providers} is required")));
+            errors.push(FieldError::required(&*path, format!("at least one {path} is required")));
         }
-        for (at, provider) in entry.providers.iter().enumerate() {
-            errors.extend(validate_provider(provider, &format!("{providers}[{at}]"), &mut kms_names));
+        for (index, provider) in entry.providers.iter().enumerate() {
+            errors.extend(validate_provider(provider, &format!("{path}[{index}]"), &mut kms_names));
         }
     }
     errors
 }
 
 fn validate_no_overlap(names: &[String], path: &str) -> Vec<FieldError> {
-    let parsed: Vec<GroupResourcePattern> = names.iter().map(|name| parse_resource(name)).collect();
-    let pairs = || {
-        let pairs = parsed.iter().enumerate();
-        pairs.flat_map(|(at, one)| parsed.iter().skip(at + 1).map(move |other| (one, other)))
-    };
-    let is_all = |resource: &GroupResourcePattern| resource.0 == "*" && resource.1 == "*";
-    let covers = |(one, other): (&GroupResourcePattern, &GroupResourcePattern)| {
-        one != other
-            && (is_all(one) || is_all(other) || (one.0 == other.0 && (one.1 == "*" || other.1 == "*")))
-    };
+    let patterns: Vec<_> = names.iter().map(|name| ResourcePattern::parse(name)).collect();
+    let mut has_duplicate = false;
+    let mut has_overlap = false;
+    for (index, first) in patterns.iter().enumerate() {
+        for second in &patterns[index + 1..] {
+            if first == second {
+                has_duplicate = true;
+            } else if first.covers(second) || second.covers(first) {
+                has_overlap = true;
+            }
+        }
+    }
+
     let mut errors = Vec::new();
-    if pairs().any(|(one, other)| one == other) {
+    if has_duplicate {
         let detail = "the same resource cannot be specified multiple times";
         errors.push(FieldError::invalid(path, json!(names), detail));
     }
-    if pairs().any(covers) {
+    if has_overlap {
         let detail = "using overlapping resources such as 'secrets' and '*.' in the same resource list is not allowed as they will be masked";
         errors.push(FieldError::invalid(path, json!(names), detail));
     }
@@ -67,7 +75,7 @@ fn validate_no_overlap(names: &[String], path: &str) -> Vec<FieldError> {
 
 /// Returns the error in a resource name, if any.
 fn resource_name_error(name: &str) -> Option<&'static str> {
-    let (group, plural) = parse_resource(name);
+    let ResourcePattern { group, plural } = ResourcePattern::parse(name);
     if name.chars().any(char::is_uppercase) {
         Some("resource name should not contain capital letters")
     } else if name == "*" {
@@ -93,29 +101,32 @@ fn validate_provider<'c>(
     kms_names: &mut BTreeSet<&'c str>,
 ) -> Vec<FieldError> {
     let ProviderConfiguration { aesgcm, aescbc, secretbox, identity, kms } = provider;
+    let mut errors = Vec::new();
+
+    // The value in these errors is empty, because the provider holds keys.
     let given = [aesgcm.is_some(), aescbc.is_some(), secretbox.is_some(), identity.is_some(), kms.is_some()];
-    let detail = match given.iter().filter(|is_given| **is_given).count() {
-        1 => None,
-        0 => Some(
-            "provider does not contain any of the expected providers: KMS, AESGCM, AESCBC, Secretbox, Identity",
-        ),
-        _ => Some(
-            "more than one provider specified in a single element, should split into different list elements",
-        ),
-    };
-    let mut errors: Vec<_> = detail.map(|d| FieldError::invalid(path, json!({}), d)).into_iter().collect();
+    let count = given.into_iter().filter(|is_given| *is_given).count();
+    if count == 0 {
+        let detail = "provider does not contain any of the expected providers: KMS, AESGCM, AESCBC, Secretbox, Identity";
+        errors.push(FieldError::invalid(path, json!({}), detail));
+    } else if count > 1 {
+        let detail =
+            "more than one provider specified in a single element, should split into different list elements";
+        errors.push(FieldError::invalid(path, json!({}), detail));
+    }
+
     if let Some(service) = kms {
         errors.extend(validate_kms(service, &format!("{path}.kms"), kms_names));
         kms_names.insert(&service.name);
     }
-    for (name, keys, sizes) in [
-        ("aesgcm", aesgcm, &[16, 24, 32][..]),
-        ("aescbc", aescbc, &[16, 24, 32]),
-        ("secretbox", secretbox, &[32]),
-    ] {
-        if let Some(keys) = keys {
-            errors.extend(validate_keys(keys, &format!("{path}.{name}.keys"), sizes));
-        }
+    if let Some(keys) = aesgcm {
+        errors.extend(validate_keys(keys, &format!("{path}.aesgcm.keys"), AES_KEY_SIZES));
+    }
+    if let Some(keys) = aescbc {
+        errors.extend(validate_keys(keys, &format!("{path}.aescbc.keys"), AES_KEY_SIZES));
+    }
+    if let Some(keys) = secretbox {
+        errors.extend(validate_keys(keys, &format!("{path}.secretbox.keys"), SECRETBOX_KEY_SIZES));
     }
     errors
 }
@@ -133,12 +144,13 @@ fn validate_key(key: &KeyConfiguration, path: &str, sizes: &[usize]) -> Vec<Fiel
     if key.name.is_empty() {
         errors.push(FieldError::required(format!("{path}.name"), "name is a mandatory field for a key"));
     }
+
     let path = format!("{path}.secret");
-    let length = base64::decode(&key.secret).map(|secret| secret.len());
-    match length {
-        _ if key.secret.is_empty() => {
-            errors.push(FieldError::required(path, "secret is a mandatory field for a key"));
-        }
+    if key.secret.is_empty() {
+        errors.push(FieldError::required(path, "secret is a mandatory field for a key"));
+        return errors;
+    }
+    match base64::decode(&key.secret).map(|secret| secret.len()) {
         Err(_) => errors.push(FieldError::invalid(path, REDACTED, "secrets must be base64 encoded")),
         Ok(length) if !sizes.contains(&length) => {
             let sizes: Vec<String> = sizes.iter().map(ToString::to_string).collect();
@@ -154,38 +166,51 @@ fn validate_key(key: &KeyConfiguration, path: &str, sizes: &[usize]) -> Vec<Fiel
 
 fn validate_kms(service: &KmsConfiguration, path: &str, used_names: &BTreeSet<&str>) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    let name = service.name.as_str();
-    let mut invalid = |key: &str, value: serde_json::Value, detail: String| {
-        errors.push(FieldError::invalid(format!("{path}.{key}"), value, detail));
-    };
+    let KmsConfiguration { api_version, name, cachesize, endpoint, timeout } = service;
+
+    // The name is part of each stored value's prefix, where a colon ends it.
     if name.contains(':') {
-        invalid("name", name.into(), format!("invalid KMS provider name {name}, must not contain ':'"));
+        let detail = format!("invalid KMS provider name {name}, must not contain ':'");
+        errors.push(FieldError::invalid(format!("{path}.name"), name.as_str(), detail));
     }
-    if used_names.contains(name) {
-        invalid("name", name.into(), format!("duplicate KMS provider name {name}, names must be unique"));
+    if used_names.contains(name.as_str()) {
+        let detail = format!("duplicate KMS provider name {name}, names must be unique");
+        errors.push(FieldError::invalid(format!("{path}.name"), name.as_str(), detail));
     }
     if kms_timeout(service).is_none() {
-        invalid("timeout", service.timeout.as_str().into(), "timeout should be a positive value".to_owned());
+        let detail = "timeout should be a positive value";
+        errors.push(FieldError::invalid(format!("{path}.timeout"), timeout.as_str(), detail));
     }
-    let scheme = service.endpoint.split_once("://").map_or("", |(scheme, _)| scheme);
-    if scheme != "unix" && !service.endpoint.is_empty() {
+
+    let scheme = endpoint.split_once("://").map_or("", |(scheme, _)| scheme);
+    if scheme != "unix" && !endpoint.is_empty() {
         let detail = format!("unsupported scheme {scheme:?} for KMS provider, only unix is supported");
-        invalid("endpoint", service.endpoint.as_str().into(), detail);
+        errors.push(FieldError::invalid(format!("{path}.endpoint"), endpoint.as_str(), detail));
     }
-    if let Some(size) = service.cachesize.filter(|_| service.api_version != "v1") {
-        invalid("cachesize", size.into(), "cachesize is not supported in v2".to_owned());
+
+    if let Some(size) = cachesize
+        && api_version != "v1"
+    {
+        errors.push(FieldError::invalid(
+            format!("{path}.cachesize"),
+            *size,
+            "cachesize is not supported in v2",
+        ));
     }
-    if !matches!(service.api_version.as_str(), "v1" | "v2") {
-        let version = &service.api_version;
+    if !matches!(api_version.as_str(), "v1" | "v2") {
         let detail =
-            format!("unsupported apiVersion {version} for KMS provider, only v1 and v2 are supported");
-        invalid("apiVersion", version.as_str().into(), detail);
+            format!("unsupported apiVersion {api_version} for KMS provider, only v1 and v2 are supported");
+        errors.push(FieldError::invalid(format!("{path}.apiVersion"), api_version.as_str(), detail));
     }
-    for (key, value) in [("name", name), ("endpoint", &service.endpoint)] {
-        if value.is_empty() {
-            let detail = format!("{key} is a mandatory field for a kms");
-            errors.push(FieldError::required(format!("{path}.{key}"), detail));
-        }
+
+    if name.is_empty() {
+        errors.push(FieldError::required(format!("{path}.name"), "name is a mandatory field for a kms"));
+    }
+    if endpoint.is_empty() {
+        errors.push(FieldError::required(
+            format!("{path}.endpoint"),
+            "endpoint is a mandatory field for a kms",
+        ));
     }
     errors
 }
@@ -193,5 +218,5 @@ fn validate_kms(service: &KmsConfiguration, path: &str, used_names: &BTreeSet<&s
 /// Parses a KMS provider's timeout. Returns `None` unless it is a positive duration.
 pub(super) fn kms_timeout(service: &KmsConfiguration) -> Option<Duration> {
     let timeout = kube_api_values::duration::parse_stored(&service.timeout).ok()?;
-    timeout.is_positive().then(|| timeout.unsigned_abs())
+    if timeout.is_positive() { Some(timeout.unsigned_abs()) } else { None }
 }

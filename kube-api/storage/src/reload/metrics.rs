@@ -14,18 +14,36 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 use sha2::{Digest, Sha256};
 
-const STATUS: [&str; 2] = ["success", "failure"];
-
-/// The reload metrics of one configuration file. Each array holds successes, then failures.
+/// The reload metrics of one configuration file.
 #[derive(Debug)]
 pub struct ConfigReloadMetrics {
     subject: &'static str,
     /// The `plugin` label, which tells several configurations with one subject apart.
     plugin: Option<&'static str>,
-    counts: [AtomicU64; 2],
-    /// The Unix time of the last success and the last failure, or 0 for never.
-    last_timestamps: [AtomicI64; 2],
+    successes: Reloads,
+    failures: Reloads,
     hash: Mutex<String>,
+}
+
+/// The reloads of a file that had the same outcome.
+#[derive(Debug)]
+struct Reloads {
+    /// The `status` label.
+    status: &'static str,
+    count: AtomicU64,
+    /// The Unix time of the last one, or 0 for never.
+    last_timestamp: AtomicI64,
+}
+
+impl Reloads {
+    fn new(status: &'static str) -> Self {
+        Self { status, count: AtomicU64::new(0), last_timestamp: AtomicI64::new(0) }
+    }
+
+    fn record(&self) {
+        self.count.fetch_add(1, Relaxed);
+        self.last_timestamp.store(Timestamp::now().as_second(), Relaxed);
+    }
 }
 
 fn hash(text: &[u8]) -> String {
@@ -37,8 +55,8 @@ impl ConfigReloadMetrics {
         Self {
             subject,
             plugin: None,
-            counts: Default::default(),
-            last_timestamps: Default::default(),
+            successes: Reloads::new("success"),
+            failures: Reloads::new("failure"),
             hash: hash(text).into(),
         }
     }
@@ -48,8 +66,12 @@ impl ConfigReloadMetrics {
         Self { plugin: Some(plugin), ..self }
     }
 
-    fn labels<'l>(&self, label: (&'l str, &'l str)) -> Vec<(&'l str, &'l str)> {
-        std::iter::once(label).chain(self.plugin.map(|plugin| ("plugin", plugin))).collect()
+    /// Returns the labels of a series: the given one, and the plugin if there is one.
+    fn labels<'l>(&self, name: &'l str, value: &'l str) -> Vec<(&'l str, &'l str)> {
+        match self.plugin {
+            Some(plugin) => vec![(name, value), ("plugin", plugin)],
+            None => vec![(name, value)],
+        }
     }
 
     pub(super) fn subject(&self) -> &'static str {
@@ -58,17 +80,18 @@ impl ConfigReloadMetrics {
 
     /// Records a reload: a success with the applied `text`, or a failure if it is `None`.
     pub fn record(&self, text: Option<&[u8]>) {
-        let at = usize::from(text.is_none());
-        self.counts[at].fetch_add(1, Relaxed);
-        self.last_timestamps[at].store(Timestamp::now().as_second(), Relaxed);
-        if let Some(text) = text {
-            *self.hash.lock() = hash(text);
+        match text {
+            Some(text) => {
+                self.successes.record();
+                *self.hash.lock() = hash(text);
+            }
+            None => self.failures.record(),
         }
     }
 
     #[cfg(test)]
     pub(super) fn counts(&self) -> [u64; 2] {
-        [0, 1].map(|at| self.counts[at].load(Relaxed))
+        [self.successes.count.load(Relaxed), self.failures.count.load(Relaxed)]
     }
 }
 
@@ -87,32 +110,37 @@ struct ConfigReloadCollector(Vec<Arc<ConfigReloadMetrics>>);
 impl Collector for ConfigReloadCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
         let subject = self.0.first().map_or("", |file| file.subject);
-        let name = |name: &str| format!("apiserver_{subject}_config_controller_{name}");
-        let names = ["automatic_reloads", "automatic_reload_last_timestamp_seconds", "last_config_info"];
-        let [reloads, timestamps, info] = names.map(name);
-        let by_status = || {
-            let statuses = self.0.iter().flat_map(|file| [(file, 0), (file, 1)]);
-            statuses.map(|(file, at): (&Arc<ConfigReloadMetrics>, usize)| {
-                (Arc::clone(file), at, file.labels(("status", STATUS[at])))
-            })
-        };
+        let prefix = format!("apiserver_{subject}_config_controller");
+
+        let name = format!("{prefix}_automatic_reloads");
         let help = "Total number of automatic reloads of a configuration file split by status";
-        let mut family = encoder.encode_descriptor(&reloads, help, None, MetricType::Counter)?;
-        for (file, at, labels) in by_status() {
-            ConstCounter::new(file.counts[at].load(Relaxed)).encode(family.encode_family(&labels)?)?;
+        let mut family = encoder.encode_descriptor(&name, help, None, MetricType::Counter)?;
+        for file in &self.0 {
+            for reloads in [&file.successes, &file.failures] {
+                let labels = file.labels("status", reloads.status);
+                ConstCounter::new(reloads.count.load(Relaxed)).encode(family.encode_family(&labels)?)?;
+            }
         }
+
+        let name = format!("{prefix}_automatic_reload_last_timestamp_seconds");
         let help = "Timestamp of the last automatic reload of a configuration file split by status";
-        let mut family = encoder.encode_descriptor(&timestamps, help, None, MetricType::Gauge)?;
-        for (file, at, labels) in
-            by_status().filter(|(file, at, _)| file.last_timestamps[*at].load(Relaxed) > 0)
-        {
-            ConstGauge::new(file.last_timestamps[at].load(Relaxed)).encode(family.encode_family(&labels)?)?;
+        let mut family = encoder.encode_descriptor(&name, help, None, MetricType::Gauge)?;
+        for file in &self.0 {
+            for reloads in [&file.successes, &file.failures] {
+                let timestamp = reloads.last_timestamp.load(Relaxed);
+                if timestamp > 0 {
+                    let labels = file.labels("status", reloads.status);
+                    ConstGauge::new(timestamp).encode(family.encode_family(&labels)?)?;
+                }
+            }
         }
+
+        let name = format!("{prefix}_last_config_info");
         let help = "Information about the last applied configuration with hash as label";
-        let mut family = encoder.encode_descriptor(&info, help, None, MetricType::Gauge)?;
+        let mut family = encoder.encode_descriptor(&name, help, None, MetricType::Gauge)?;
         for file in &self.0 {
             let hash = file.hash.lock().clone();
-            let labels = file.labels(("hash", hash.as_str()));
+            let labels = file.labels("hash", &hash);
             ConstGauge::new(1i64).encode(family.encode_family(&labels)?)?;
         }
         Ok(())

@@ -6,6 +6,7 @@
 
 mod metrics;
 
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -44,46 +45,55 @@ impl WatchedConfigFile {
     }
 
     /// Prefixes an error message with the file's path.
-    pub fn format_error(&self, error: impl std::fmt::Display) -> String {
+    pub fn format_error(&self, error: impl Display) -> String {
         format!("{}: {error}", self.path.display())
     }
 
     /// Polls the file and calls `apply` with its contents whenever they change, until `target` is dropped.
-    pub async fn run<T: Send + Sync>(
+    pub async fn run<T: Send + Sync, E: Display>(
         mut self,
         target: Weak<T>,
-        apply: impl Fn(&T, &str) -> Result<(), String> + Send,
+        apply: impl Fn(&T, &str) -> Result<(), E> + Send,
     ) {
         let mut is_missing = false;
         loop {
             tokio::time::sleep_until(next_poll(POLL_INTERVAL)).await;
             let Some(target) = target.upgrade() else { return };
-            match read_file(&self.path).await {
-                Ok(text) if text == self.text => is_missing = false,
-                Ok(text) => {
-                    self.record_reload(apply(&target, &text), &text);
-                    self.text = text;
-                    is_missing = false;
+            let text = match read_file(&self.path).await {
+                Ok(text) => text,
+                Err(error) => {
+                    // Report a missing file only once: it may be in the middle of being replaced.
+                    if !is_missing {
+                        self.record_failure(&error);
+                    }
+                    is_missing = true;
+                    continue;
                 }
-                // Report a missing file only once: it may be in the middle of being replaced.
-                Err(error) if !std::mem::replace(&mut is_missing, true) => {
-                    self.record_reload(Err(error.to_string()), "")
-                }
-                Err(_) => {}
+            };
+            is_missing = false;
+            if text == self.text {
+                continue;
             }
+
+            match apply(&target, &text) {
+                Ok(()) => self.record_success(&text),
+                Err(error) => self.record_failure(&error),
+            }
+            self.text = text;
         }
     }
 
-    fn record_reload(&self, result: Result<(), String>, text: &str) {
+    fn record_success(&self, text: &str) {
+        let subject = self.reloads.subject();
+        tracing::info!(path = %self.path.display(), "reloaded {subject} configuration");
+        self.reloads.record(Some(text.as_bytes()));
+    }
+
+    fn record_failure(&self, error: &dyn Display) {
         let path = self.path.display();
         let subject = self.reloads.subject();
-        match &result {
-            Ok(()) => tracing::info!(%path, "reloaded {subject} configuration"),
-            Err(error) => {
-                tracing::error!(%path, %error, "{subject} configuration reload failed, keeping the previous one")
-            }
-        }
-        self.reloads.record(result.is_ok().then_some(text.as_bytes()));
+        tracing::error!(%path, %error, "{subject} configuration reload failed, keeping the previous one");
+        self.reloads.record(None);
     }
 }
 

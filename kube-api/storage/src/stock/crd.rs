@@ -19,27 +19,33 @@ pub(super) fn to_v1(object: &mut Value) {
     object["apiVersion"] = "apiextensions.k8s.io/v1".into();
     let Some(spec) = object["spec"].as_object_mut() else { return };
     spec.remove("version");
-    let shared = Map::from_iter(
-        TOP_LEVEL_FIELDS.iter().filter_map(|(old, new)| Some(((*new).to_owned(), spec.remove(*old)?))),
-    );
+
+    let mut shared = Map::new();
+    for (old_name, new_name) in TOP_LEVEL_FIELDS {
+        if let Some(value) = spec.remove(old_name) {
+            shared.insert(new_name.to_owned(), value);
+        }
+    }
     for version in objects(spec.get_mut("versions")) {
         version.extend(shared.clone());
         for column in objects(version.get_mut("additionalPrinterColumns")) {
-            let path = column.remove("JSONPath");
-            column.extend(path.map(|path| ("jsonPath".to_owned(), path)));
+            if let Some(path) = column.remove("JSONPath") {
+                column.insert("jsonPath".to_owned(), path);
+            }
         }
     }
-    let conversion = spec.get_mut("conversion").and_then(Value::as_object_mut);
-    if let Some(conversion) = conversion.filter(|it| it.contains_key("webhookClientConfig")) {
-        let [client, versions] =
-            ["webhookClientConfig", "conversionReviewVersions"].map(|key| conversion.remove(key));
-        conversion.insert(
-            "webhook".to_owned(),
-            json!({"clientConfig": client, "conversionReviewVersions": versions}),
-        );
+
+    // `v1` groups the settings of the conversion webhook in one field.
+    if let Some(conversion) = spec.get_mut("conversion").and_then(Value::as_object_mut)
+        && let Some(client) = conversion.remove("webhookClientConfig")
+    {
+        let versions = conversion.remove("conversionReviewVersions");
+        let webhook = json!({"clientConfig": client, "conversionReviewVersions": versions});
+        conversion.insert("webhook".to_owned(), webhook);
     }
 }
 
+/// Returns the objects in an optional list.
 fn objects(list: Option<&mut Value>) -> impl Iterator<Item = &mut Map<String, Value>> {
     list.and_then(Value::as_array_mut).into_iter().flatten().filter_map(Value::as_object_mut)
 }

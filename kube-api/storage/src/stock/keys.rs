@@ -12,6 +12,7 @@ use kube_store::{KeyValue, RangeRequest, Store};
 
 use super::{PREFIX, StoreTranslation};
 
+/// The resources whose key prefix upstream is not their plural name, each with that prefix.
 const LEGACY_RESOURCE_PREFIXES: [(&str, &str); 5] = [
     ("endpoints", "services/endpoints"),
     ("ingresses", "ingress"),
@@ -24,22 +25,31 @@ pub(super) const EXTENSION_GROUPS: [&str; 2] = ["apiextensions.k8s.io", "apiregi
 
 type ResourcePrefixMap = HashMap<Vec<u8>, Vec<u8>>;
 
-/// Resource prefix maps: from this server's to upstream's, and the reverse.
-static RESOURCE_PREFIXES: LazyLock<[ResourcePrefixMap; 2]> = LazyLock::new(|| {
-    let kinds = Level::ALL.iter().flat_map(|level| Kinds::at(*level).iter());
-    let stored = kinds.map(|kind| &kind.storage).filter(|it| !EXTENSION_GROUPS.contains(&&*it.group));
-    let pairs = stored.map(|it| {
-        let group = if it.group.is_empty() { "core" } else { &it.group };
-        let plural = &*it.plural;
-        let theirs = LEGACY_RESOURCE_PREFIXES
-            .iter()
-            .find(|(known, _)| *known == plural)
-            .map_or(plural, |(_, folder)| folder);
-        (format!("/{group}/{plural}").into_bytes(), format!("/{theirs}").into_bytes())
-    });
-    let theirs: ResourcePrefixMap = pairs.collect();
-    let ours = theirs.iter().map(|(ours, theirs)| (theirs.clone(), ours.clone())).collect();
-    [theirs, ours]
+/// The key prefixes of the built-in resources, such as `/core/nodes` here and `/minions` upstream.
+#[derive(Default)]
+struct ResourcePrefixes {
+    to_upstream: ResourcePrefixMap,
+    from_upstream: ResourcePrefixMap,
+}
+
+static RESOURCE_PREFIXES: LazyLock<ResourcePrefixes> = LazyLock::new(|| {
+    let mut prefixes = ResourcePrefixes::default();
+    for kind in Level::ALL.iter().flat_map(|level| Kinds::at(*level).iter()) {
+        let group = if kind.storage.group.is_empty() { "core" } else { &kind.storage.group };
+        if EXTENSION_GROUPS.contains(&group) {
+            continue;
+        }
+
+        let plural = &*kind.storage.plural;
+        let legacy = LEGACY_RESOURCE_PREFIXES.iter().find(|(resource, _)| *resource == plural);
+        let directory = legacy.map_or(plural, |(_, directory)| directory);
+
+        let ours = format!("/{group}/{plural}").into_bytes();
+        let theirs = format!("/{directory}").into_bytes();
+        prefixes.to_upstream.insert(ours.clone(), theirs.clone());
+        prefixes.from_upstream.insert(theirs, ours);
+    }
+    prefixes
 });
 
 /// Translates storage keys for an upstream cluster with the given `--etcd-prefix`.
@@ -55,13 +65,8 @@ impl UpstreamKeyTranslation {
     /// # Errors
     /// Fails if the store also holds this server's own keys, because only one of the two clusters would be visible.
     pub async fn detect(store: &dyn Store, prefix: &str) -> Result<Option<Self>, BuildError> {
-        let first = async |resource_prefix: &str| {
-            let request =
-                RangeRequest::prefix(format!("{prefix}/{resource_prefix}/")).with_limit(1).keys_only();
-            store.range(request).await.map(|found| found.kvs.into_iter().next())
-        };
-        let Some(theirs) = first("namespaces").await? else { return Ok(None) };
-        let Some(ours) = first("core").await? else {
+        let Some(theirs) = first_key(store, format!("{prefix}/namespaces/")).await? else { return Ok(None) };
+        let Some(ours) = first_key(store, format!("{prefix}/core/")).await? else {
             return Ok(Some(Self { prefix: prefix.to_owned().into() }));
         };
         Err(BuildError::IncompatibleData(format!(
@@ -73,39 +78,51 @@ impl UpstreamKeyTranslation {
     }
 }
 
+async fn first_key(store: &dyn Store, prefix: String) -> kube_store::Result<Option<KeyValue>> {
+    let found = store.range(RangeRequest::prefix(prefix).with_limit(1).keys_only()).await?;
+    Ok(found.kvs.into_iter().next())
+}
+
 /// Replaces a key's prefix, and also the following one- or two-segment resource prefix if it is in the map.
 fn translate_key(key: &Bytes, from: &[u8], to: &[u8], prefixes: &ResourcePrefixMap) -> Bytes {
     let Some(rest) = key.strip_prefix(from) else { return key.clone() };
-    let slashes = memchr::memchr_iter(b'/', rest).skip(1).take(2);
+
+    for end in memchr::memchr_iter(b'/', rest).skip(1).take(2) {
+        if let Some(resource) = prefixes.get(&rest[..end]) {
+            return [to, resource, &rest[end..]].concat().into();
+        }
+    }
+
     // The end key of a prefix range has `0`, the byte after `/`, in place of the trailing slash.
-    let mut ends = slashes.chain(rest.ends_with(b"0").then(|| rest.len() - 1));
-    let found = ends.find_map(|end| Some((prefixes.get(&rest[..end])?.as_slice(), &rest[end..])));
-    let (resource_prefix, rest) = found.unwrap_or((&[], rest));
-    [to, resource_prefix, rest].concat().into()
+    if let Some(resource) = rest.strip_suffix(b"0")
+        && let Some(resource) = prefixes.get(resource)
+    {
+        return [to, resource, b"0"].concat().into();
+    }
+    [to, rest].concat().into()
 }
 
 impl StoreTranslation for UpstreamKeyTranslation {
     fn key(&self, key: &Bytes) -> Bytes {
-        translate_key(key, PREFIX.as_bytes(), &self.prefix, &RESOURCE_PREFIXES[0])
+        translate_key(key, PREFIX.as_bytes(), &self.prefix, &RESOURCE_PREFIXES.to_upstream)
     }
 
     fn read(&self, found: &mut KeyValue) {
-        found.key = translate_key(&found.key, &self.prefix, PREFIX.as_bytes(), &RESOURCE_PREFIXES[1]);
+        found.key =
+            translate_key(&found.key, &self.prefix, PREFIX.as_bytes(), &RESOURCE_PREFIXES.from_upstream);
     }
 }
 
 /// Returns whether one of this server's keys belongs to a resource that upstream stores as protobuf.
 pub(super) fn is_built_in(key: &[u8]) -> bool {
     let rest = key.strip_prefix(PREFIX.as_bytes()).unwrap_or_default();
-    memchr::memchr_iter(b'/', rest).nth(2).is_some_and(|end| RESOURCE_PREFIXES[0].contains_key(&rest[..end]))
+    let Some(end_of_resource) = memchr::memchr_iter(b'/', rest).nth(2) else { return false };
+    RESOURCE_PREFIXES.to_upstream.contains_key(&rest[..end_of_resource])
 }
 
 /// Returns whether a key belongs to an API object, that is, whether its first segment after the prefix is an
 /// API group.
 pub(super) fn is_object_key(key: &[u8]) -> bool {
-    is_built_in(key)
-        || key
-            .split(|byte| *byte == b'/')
-            .nth(2)
-            .is_some_and(|resource_prefix| resource_prefix.contains(&b'.'))
+    let group = key.split(|byte| *byte == b'/').nth(2).unwrap_or_default();
+    is_built_in(key) || group.contains(&b'.')
 }

@@ -27,7 +27,7 @@ pub use keys::UpstreamKeyTranslation;
 pub use node_ports::NodePortBitmap;
 pub use translated::StoreTranslation;
 pub use values::UpstreamValueTranslation;
-pub(crate) use values::decode;
+pub(crate) use values::{DecodeError, decode};
 
 /// Upstream's default `--etcd-prefix`.
 pub const PREFIX: &str = "/registry";
@@ -38,9 +38,9 @@ pub async fn peek(store: &dyn Store, key: String) -> Result<Option<Bytes>, Build
     let Some(keys) = UpstreamKeyTranslation::detect(store, PREFIX).await? else {
         return Ok(store.get(key).await?.map(|found| found.value));
     };
-    Ok(store.get(keys.key(&key.into())).await?.map(|mut found| {
-        keys.read(&mut found);
-        UpstreamValueTranslation::new(Level::V1_35).read(&mut found);
-        found.value
-    }))
+
+    let Some(mut found) = store.get(keys.key(&key.into())).await? else { return Ok(None) };
+    keys.read(&mut found);
+    UpstreamValueTranslation::new(Level::V1_35).read(&mut found);
+    Ok(Some(found.value))
 }

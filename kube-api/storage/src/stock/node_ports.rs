@@ -49,10 +49,10 @@ impl NodePortBitmap {
 
     /// Whether the port is in the bitmap's range and not allocated.
     pub fn is_free(&self, port: i64) -> bool {
-        let is_set = |bit: usize| {
-            self.allocation.data.iter().rev().nth(bit / 8).is_some_and(|byte| byte >> (bit % 8) & 1 == 1)
-        };
-        self.bit_index(port).is_some_and(|bit| !is_set(bit))
+        let Some(bit) = self.bit_index(port) else { return false };
+        // The integer has no leading zeros, so a byte that is missing has only free ports.
+        let byte = self.allocation.data.iter().rev().nth(bit / 8).copied().unwrap_or(0);
+        byte & (1 << (bit % 8)) == 0
     }
 
     /// Allocates or releases a port. Returns `false` if the bitmap is unchanged.
@@ -64,29 +64,40 @@ impl NodePortBitmap {
     ) -> Result<bool> {
         loop {
             let mut ports = Self::read(store, range).await?;
-            let Some(bit) = ports.bit_index(port).filter(|_| ports.is_free(port) == is_allocated) else {
+            let Some(bit) = ports.bit_index(port) else { return Ok(false) };
+            let was_allocated = !ports.is_free(port);
+            if was_allocated == is_allocated {
                 return Ok(false);
-            };
+            }
+
+            // The integer is big-endian, so it grows at the front.
             let data = &mut ports.allocation.data;
             data.reverse();
             data.resize(data.len().max(bit / 8 + 1), 0);
             data[bit / 8] ^= 1 << (bit % 8);
             data.reverse();
-            let value = serde_json::json!({"kind": "RangeAllocation", "apiVersion": "v1", "metadata": {},
-                "range": ports.allocation.range, "data": STANDARD.encode(data)});
-            if let Swap::Done(_) =
-                store.put_if(PutRequest::new(KEY, value.to_string()), ports.revision).await?
-            {
+
+            let value = serde_json::json!({
+                "kind": "RangeAllocation",
+                "apiVersion": "v1",
+                "metadata": {},
+                "range": ports.allocation.range,
+                "data": STANDARD.encode(data),
+            });
+            let put = PutRequest::new(KEY, value.to_string());
+            if let Swap::Done(_) = store.put_if(put, ports.revision).await? {
                 return Ok(true);
             }
         }
     }
 
+    /// Returns the port's position in the bitmap, or `None` if it is outside the range.
     fn bit_index(&self, port: i64) -> Option<usize> {
         let (first, last) = self.allocation.range.split_once('-')?;
         let first = first.parse::<u16>().ok()?;
         let last = last.parse::<u16>().ok()?;
-        u16::try_from(port).ok().filter(|port| *port <= last)?.checked_sub(first).map(Into::into)
+        let port = u16::try_from(port).ok()?;
+        if (first..=last).contains(&port) { Some(usize::from(port - first)) } else { None }
     }
 }
 

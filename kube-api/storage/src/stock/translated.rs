@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::TryStreamExt;
 use kube_store::{
     Compare, KeyRange, KeyValue, LeaseRequest, LeaseResponse, Op, OpResult, PutRequest, RangeRequest,
-    RangeResponse, Result, Revision, Store, StoreStatus, TxnRequest, TxnResponse, WatchRequest,
-    WatchResponse, WatchStream,
+    RangeResponse, Result, Revision, Store, StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchStream,
 };
 
 /// Translates keys and values between this server and an underlying store with another layout.
@@ -40,10 +39,14 @@ struct TranslatedStore<T> {
 
 impl<T: StoreTranslation> TranslatedStore<T> {
     fn translate_range(&self, range: &mut KeyRange) {
-        let translate = |key: &mut Bytes| *key = self.translation.key(key);
         match range {
-            KeyRange::Key(key) | KeyRange::Prefix(key) | KeyRange::From(key) => translate(key),
-            KeyRange::Range(start, end) => [start, end].into_iter().for_each(translate),
+            KeyRange::Key(key) | KeyRange::Prefix(key) | KeyRange::From(key) => {
+                *key = self.translation.key(key)
+            }
+            KeyRange::Range(start, end) => {
+                *start = self.translation.key(start);
+                *end = self.translation.key(end);
+            }
             KeyRange::All => {}
         }
     }
@@ -60,19 +63,28 @@ impl<T: StoreTranslation> TranslatedStore<T> {
                 }
             }
         }
-        txn.compares.iter_mut().for_each(|compare| self.translate_range(&mut compare.range));
+
+        // The conditions come last, because `write` compares them with the untranslated key.
+        for compare in &mut txn.compares {
+            self.translate_range(&mut compare.range);
+        }
         Ok(())
     }
 
     fn translate_results(&self, response: &mut TxnResponse) {
-        let read = |kv| self.translation.read(kv);
         for result in &mut response.results {
             match result {
-                OpResult::Range(range) => range.kvs.iter_mut().for_each(read),
-                OpResult::Put(put) => put.prev.iter_mut().for_each(read),
-                OpResult::Delete(delete) => delete.prev.iter_mut().for_each(read),
+                OpResult::Range(range) => self.read_all(&mut range.kvs),
+                OpResult::Put(put) => self.read_all(&mut put.prev),
+                OpResult::Delete(delete) => self.read_all(&mut delete.prev),
                 OpResult::Txn(inner) => self.translate_results(inner),
             }
+        }
+    }
+
+    fn read_all<'kv>(&self, kvs: impl IntoIterator<Item = &'kv mut KeyValue>) {
+        for kv in kvs {
+            self.translation.read(kv);
         }
     }
 }
@@ -82,7 +94,7 @@ impl<T: StoreTranslation> Store for TranslatedStore<T> {
     async fn range(&self, mut request: RangeRequest) -> Result<RangeResponse> {
         self.translate_range(&mut request.range);
         let mut response = self.inner.range(request).await?;
-        response.kvs.iter_mut().for_each(|kv| self.translation.read(kv));
+        self.read_all(&mut response.kvs);
         Ok(response)
     }
 
@@ -96,18 +108,20 @@ impl<T: StoreTranslation> Store for TranslatedStore<T> {
     async fn watch(&self, mut request: WatchRequest) -> Result<WatchStream> {
         self.translate_range(&mut request.range);
         let stream = self.inner.watch(request).await?;
+        let revision = stream.revision();
+        let progress = stream.progress();
+
         let translation = Arc::clone(&self.translation);
-        let read = move |mut response: WatchResponse| {
-            let kv =
-                response.events.iter_mut().flat_map(|event| event.prev.iter_mut().chain([&mut event.kv]));
-            kv.for_each(|kv| translation.read(kv));
+        let translated = stream.map_ok(move |mut response| {
+            for event in &mut response.events {
+                if let Some(previous) = &mut event.prev {
+                    translation.read(previous);
+                }
+                translation.read(&mut event.kv);
+            }
             response
-        };
-        Ok(WatchStream::new(
-            stream.revision(),
-            stream.progress(),
-            stream.map(move |response| response.map(&read)),
-        ))
+        });
+        Ok(WatchStream::new(revision, progress, translated))
     }
 
     async fn compact(&self, revision: Revision) -> Result<()> {

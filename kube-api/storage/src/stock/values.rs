@@ -5,10 +5,8 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use kube_api_kinds::kinds::Kinds;
-use kube_api_schema::Level;
-use kube_api_schema::nesting;
-use kube_api_schema::object::text;
-use kube_api_schema::{object, protobuf};
+use kube_api_schema::object::{self, text};
+use kube_api_schema::{Level, nesting, protobuf};
 use kube_store::{Compare, CompareTarget, Error, KeyRange, KeyValue, PutRequest, Result, Revision};
 use parking_lot::Mutex;
 
@@ -20,8 +18,37 @@ use super::{StoreTranslation, crd};
 #[derive(Debug)]
 pub struct UpstreamValueTranslation {
     level: Level,
-    /// The keys of objects with an unknown field, each with the revision read and the name of the field.
-    unknown_fields: Mutex<HashMap<Bytes, (Revision, String)>>,
+    /// The objects that had an unknown field when they were last read, by key.
+    unknown_fields: Mutex<HashMap<Bytes, UnknownField>>,
+}
+
+#[derive(Debug)]
+struct UnknownField {
+    /// The revision of the object that has the field.
+    revision: Revision,
+    name: String,
+}
+
+/// An object of an upstream cluster, in this server's storage form.
+pub(crate) struct DecodedObject {
+    value: Bytes,
+    /// The first field that the emulated Kubernetes version does not have.
+    unknown_field: Option<String>,
+}
+
+/// A value of an upstream cluster is not an object that this server can read.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DecodeError {
+    #[error(transparent)]
+    Encoding(Box<dyn std::error::Error + Send + Sync>),
+    #[error("no kind {kind:?} is registered for version {version:?}")]
+    UnknownKind { kind: String, version: String },
+}
+
+impl DecodeError {
+    fn encoding(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
+        Self::Encoding(error.into())
+    }
 }
 
 impl UpstreamValueTranslation {
@@ -48,77 +75,93 @@ fn ga_version<'v>(version: &'v str, kind: &str) -> &'v str {
     }
 }
 
-/// Decodes an object from upstream's encoding into this server's storage form, and returns it with its first
-/// unknown field. Returns `None` if the key does not hold an object.
-pub(crate) fn decode(level: Level, kv: &KeyValue) -> Result<Option<(Bytes, Option<String>)>, String> {
+/// Decodes an object from upstream's encoding. Returns `None` if the key does not hold an object.
+pub(crate) fn decode(level: Level, kv: &KeyValue) -> Result<Option<DecodedObject>, DecodeError> {
     if kv.value.is_empty() || !is_object_key(&kv.key) {
         return Ok(None);
     }
-    let (mut object, mut unknown) = match kv.value.first() {
-        Some(b'{') => (nesting::parse(&kv.value).map_err(|error| error.to_string())?, None),
-        _ => (
-            protobuf::decode_as(&kv.value, ga_version)?,
-            protobuf::unknown_field(level, &kv.value, ga_version),
-        ),
-    };
-    crd::to_v1(&mut object);
-    let version = text(&object, "/apiVersion");
-    let name = text(&object, "/kind");
-    let version = ga_version(version, name).to_owned();
-    // An upstream cluster may hold kinds that the emulated Kubernetes version does not serve.
-    match [level, Level::LATEST].into_iter().find_map(|level| Kinds::at(level).of_object(&version, name)) {
-        Some(kind) => {
-            object["apiVersion"] = version.into();
-            if kv.value.starts_with(b"{") {
-                unknown = protobuf::unknown_json_field(level, &object);
-            }
-            // Apply defaults on read, as upstream does: the object may predate a default.
-            kind.default(&mut object);
-            kind.schema.coerce(&mut object);
-            kind.to_storage(&mut object);
-        }
-        None if is_built_in(&kv.key) => {
-            return Err(format!("no kind {name:?} is registered for version {version:?}"));
-        }
-        None => {}
+
+    let is_json = kv.value.starts_with(b"{");
+    let mut unknown_field = None;
+    let mut object;
+    if is_json {
+        object = nesting::parse(&kv.value).map_err(DecodeError::encoding)?;
+    } else {
+        object = protobuf::decode_as(&kv.value, ga_version).map_err(DecodeError::encoding)?;
+        unknown_field = protobuf::unknown_field(level, &kv.value, ga_version);
     }
-    Ok(Some((object::encode(&object).map_err(|error| error.to_string())?, unknown)))
+    crd::to_v1(&mut object);
+
+    let name = text(&object, "/kind");
+    let version = ga_version(text(&object, "/apiVersion"), name).to_owned();
+    // An upstream cluster may hold kinds that the emulated Kubernetes version does not serve.
+    let kind = Kinds::at(level)
+        .of_object(&version, name)
+        .or_else(|| Kinds::at(Level::LATEST).of_object(&version, name));
+    if let Some(kind) = kind {
+        object["apiVersion"] = version.into();
+        if is_json {
+            unknown_field = protobuf::unknown_json_field(level, &object);
+        }
+        // Apply defaults on read, as upstream does: the object may predate a default.
+        kind.default(&mut object);
+        kind.schema.coerce(&mut object);
+        kind.to_storage(&mut object);
+    } else if is_built_in(&kv.key) {
+        return Err(DecodeError::UnknownKind { kind: name.to_owned(), version });
+    }
+
+    let value = object::encode(&object).map_err(DecodeError::encoding)?;
+    Ok(Some(DecodedObject { value, unknown_field }))
 }
 
 impl StoreTranslation for UpstreamValueTranslation {
     /// Leaves undecodable values unchanged, so that the watch cache reports and skips them.
     fn read(&self, kv: &mut KeyValue) {
-        let decoded = decode(self.level, kv).ok().flatten();
-        let revision = kv.mod_revision;
-        let (value, unknown) = decoded.unwrap_or((kv.value.clone(), None));
-        let mut unknown_fields = self.unknown_fields.lock();
-        if unknown_fields.get(&kv.key).is_none_or(|(cached_revision, _)| *cached_revision < revision) {
-            match unknown {
-                Some(field) => unknown_fields.insert(kv.key.clone(), (revision, field)),
-                None => unknown_fields.remove(&kv.key),
-            };
+        let mut unknown_field = None;
+        if let Ok(Some(decoded)) = decode(self.level, kv) {
+            kv.value = decoded.value;
+            unknown_field = decoded.unknown_field;
         }
-        kv.value = value;
+
+        // Reads arrive in any order, and only the newest revision of an object can be written over.
+        let revision = kv.mod_revision;
+        let mut unknown_fields = self.unknown_fields.lock();
+        if unknown_fields.get(&kv.key).is_some_and(|field| field.revision >= revision) {
+            return;
+        }
+        match unknown_field {
+            Some(name) => unknown_fields.insert(kv.key.clone(), UnknownField { revision, name }),
+            None => unknown_fields.remove(&kv.key),
+        };
     }
 
     fn write(&self, put: &mut PutRequest, compares: &[Compare]) -> Result<()> {
-        let replaces = |revision| {
-            let is_same_key = |it: &Compare| matches!(&it.range, KeyRange::Key(key) if *key == put.key);
-            compares.iter().any(|it| is_same_key(it) && it.target == CompareTarget::ModRevision(revision))
-        };
-        if let Some((_, field)) =
-            self.unknown_fields.lock().get(&put.key).filter(|(revision, _)| replaces(*revision))
+        if let Some(field) = self.unknown_fields.lock().get(&put.key)
+            && requires_revision(compares, &put.key, field.revision)
         {
             let what = format!(
-                "a newer Kubernetes has set {field}, which this server would drop; write this object through that one"
+                "a newer Kubernetes has set {}, which this server would drop; write this object through that one",
+                field.name
             );
             return Err(Error::Corrupt { what });
         }
-        let object = is_built_in(&put.key).then(|| nesting::parse(&put.value).ok()).flatten();
+
         // A kind without a protobuf message stays JSON, which upstream also reads.
-        if let Some(message) = object.as_ref().and_then(protobuf::encode) {
+        if is_built_in(&put.key)
+            && let Ok(object) = nesting::parse(&put.value)
+            && let Some(message) = protobuf::encode(&object)
+        {
             put.value = message.into();
         }
         Ok(())
     }
+}
+
+/// Whether a transaction succeeds only if `key` is still at `revision`.
+fn requires_revision(compares: &[Compare], key: &Bytes, revision: Revision) -> bool {
+    compares.iter().any(|compare| {
+        matches!(&compare.range, KeyRange::Key(compared) if compared == key)
+            && compare.target == CompareTarget::ModRevision(revision)
+    })
 }

@@ -7,8 +7,8 @@ use kube_api_kinds::kinds::Kinds;
 use kube_api_schema::Level;
 use kube_store::KeyValue;
 
-use crate::encrypt::ENCRYPTED_PREFIX;
-use crate::stock::StoreTranslation;
+use crate::encrypt::{ENCRYPTED_PREFIX, TransformError};
+use crate::stock::{self, DecodeError, StoreTranslation};
 
 /// Key prefixes under `/registry/` that upstream names differently from their resource, such as `minions` for
 /// nodes.
@@ -16,8 +16,8 @@ const UPSTREAM_RENAMED_DIRS: [&str; 4] = ["minions", "controllers", "ingress", "
 /// Key prefixes under `/registry/` that hold no objects: those that upstream or kine also use, and `level`
 /// for the cluster's Kubernetes version.
 const NON_OBJECT_DIRS: [&str; 5] = ["health", "level", "masterleases", "peerserverleases", "ranges"];
-/// The magic prefixes of protobuf and CBOR values.
-const BINARY_MAGIC: [&[u8]; 2] = [b"k8s\0", b"\xd9\xd9\xf7"];
+const PROTOBUF_MAGIC: &[u8] = b"k8s\0";
+const CBOR_MAGIC: &[u8] = b"\xd9\xd9\xf7";
 
 /// The key directories directly under `/registry/`. This server uses API groups; upstream uses resource
 /// names, or groups that contain a dot.
@@ -60,9 +60,27 @@ impl std::fmt::Display for KeyCategoryCount {
     }
 }
 
-/// A resource's key prefix, and the encryption prefix of its values (provider and key name, or empty if
-/// unencrypted).
-pub(super) type ResourceAndEncryptionKey = (Bytes, Bytes);
+/// The keys that failed in the same way, with the first one's error.
+#[derive(Debug)]
+struct FailedKeys<E> {
+    keys: KeyCategoryCount,
+    first_error: E,
+}
+
+impl<E> FailedKeys<E> {
+    fn new(first_error: E) -> Self {
+        Self { keys: KeyCategoryCount::default(), first_error }
+    }
+}
+
+/// The values of one resource that were written with one encryption key.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ValueClass {
+    /// The key prefix, such as `/registry/core/secrets/`.
+    resource: Bytes,
+    /// The value prefix, such as `k8s:enc:aescbc:v1:key1:`, or empty if the values are not encrypted.
+    encryption: Bytes,
+}
 
 /// The results of the startup scan of the store.
 #[derive(Debug, Default)]
@@ -71,12 +89,12 @@ pub(super) struct StartupScanResults {
     upstream: KeyCategoryCount,
     unknown: KeyCategoryCount,
     binary: KeyCategoryCount,
-    /// The keys of an upstream cluster that failed to decode, with the first error.
-    undecodable: (KeyCategoryCount, String),
-    /// The pairs of resource and encryption key with at least one readable value. An unreadable value of such
-    /// a pair is corrupt; its encryption key is not missing.
-    verified: BTreeSet<ResourceAndEncryptionKey>,
-    undecryptable: BTreeMap<ResourceAndEncryptionKey, (KeyCategoryCount, String)>,
+    /// The keys of an upstream cluster that failed to decode.
+    undecodable: Option<FailedKeys<DecodeError>>,
+    /// The classes with at least one readable value. An unreadable value of such a class is corrupt; its
+    /// encryption key is not missing.
+    verified: BTreeSet<ValueClass>,
+    undecryptable: BTreeMap<ValueClass, FailedKeys<TransformError>>,
 }
 
 impl StartupScanResults {
@@ -85,18 +103,24 @@ impl StartupScanResults {
     pub(super) fn classify(&mut self, layout: &KnownKeyDirectories<'_>, kv: &KeyValue) -> bool {
         let dir = kv.key.split(|byte| *byte == b'/').nth(2).unwrap_or_default();
         let dir = std::str::from_utf8(dir).unwrap_or_default();
-        let is_native = layout.native.contains(dir) || dir.contains('.');
-        match dir {
-            _ if is_native && BINARY_MAGIC.iter().any(|magic| kv.value.starts_with(magic)) => {
-                self.binary.add(&kv.key)
+
+        if layout.native.contains(dir) || dir.contains('.') {
+            if kv.value.starts_with(PROTOBUF_MAGIC) || kv.value.starts_with(CBOR_MAGIC) {
+                self.binary.add(&kv.key);
+                return false;
             }
-            _ if is_native => {
-                self.has_native |= !dir.contains('.');
-                return true;
-            }
-            _ if NON_OBJECT_DIRS.contains(&dir) => {}
-            _ if layout.upstream.contains(dir) => self.upstream.add(&kv.key),
-            _ => self.unknown.add(&kv.key),
+            // Upstream also stores custom resources under their group, so those prove nothing.
+            self.has_native |= !dir.contains('.');
+            return true;
+        }
+
+        if NON_OBJECT_DIRS.contains(&dir) {
+            return false;
+        }
+        if layout.upstream.contains(dir) {
+            self.upstream.add(&kv.key);
+        } else {
+            self.unknown.add(&kv.key);
         }
         false
     }
@@ -104,39 +128,39 @@ impl StartupScanResults {
     /// Decodes a value of an upstream cluster and records any failure. Returns whether the value is encrypted
     /// or a valid object.
     pub(super) fn decode(&mut self, keys: &impl StoreTranslation, kv: &KeyValue) -> bool {
-        match crate::stock::decode(Level::V1_35, kv) {
-            _ if kv.value.starts_with(ENCRYPTED_PREFIX) => true,
+        if kv.value.starts_with(ENCRYPTED_PREFIX) {
+            return true;
+        }
+        match stock::decode(Level::V1_35, kv) {
             Ok(object) => object.is_some(),
             Err(error) => {
-                if self.undecodable.0.count == 0 {
-                    self.undecodable.1 = error;
-                }
-                self.undecodable.0.add(&keys.key(&kv.key));
+                let failed = self.undecodable.get_or_insert(FailedKeys::new(error));
+                failed.keys.add(&keys.key(&kv.key));
                 false
             }
         }
     }
 
-    /// Returns a value's resource and encryption key, unless a value with both has already been read. Returns
-    /// `None` for a corrupt value, which is neither an object nor encrypted.
-    pub(super) fn unverified_class(&self, kv: &KeyValue) -> Option<ResourceAndEncryptionKey> {
-        let through = |bytes: &Bytes, separator: u8, count: usize| {
-            let mut ends = bytes.iter().enumerate().filter(|(_, byte)| **byte == separator);
-            ends.nth(count - 1).map(|(at, _)| bytes.slice(..=at))
+    /// Returns a value's class, unless a value of that class has already been read. Returns `None` for a corrupt
+    /// value, which is neither an object nor encrypted.
+    pub(super) fn unverified_class(&self, kv: &KeyValue) -> Option<ValueClass> {
+        let encryption = if kv.value.starts_with(b"{") || kv.value.starts_with(PROTOBUF_MAGIC) {
+            Bytes::new()
+        } else if kv.value.starts_with(ENCRYPTED_PREFIX) {
+            leading_segments(&kv.value, b':', 5)?
+        } else {
+            return None;
         };
-        let prefix = match kv.value.first() {
-            Some(b'{') => Bytes::new(),
-            _ if kv.value.starts_with(BINARY_MAGIC[0]) => Bytes::new(),
-            _ => through(&kv.value, b':', 5).filter(|prefix| prefix.starts_with(ENCRYPTED_PREFIX))?,
-        };
-        Some((through(&kv.key, b'/', 4)?, prefix)).filter(|class| !self.verified.contains(class))
+
+        let class = ValueClass { resource: leading_segments(&kv.key, b'/', 4)?, encryption };
+        if self.verified.contains(&class) { None } else { Some(class) }
     }
 
     pub(super) fn record_decryption(
         &mut self,
-        class: ResourceAndEncryptionKey,
+        class: ValueClass,
         kv: &KeyValue,
-        outcome: Result<(), String>,
+        outcome: Result<(), TransformError>,
     ) {
         match outcome {
             Ok(()) => {
@@ -144,7 +168,8 @@ impl StartupScanResults {
                 self.verified.insert(class);
             }
             Err(error) => {
-                self.undecryptable.entry(class).or_insert((KeyCategoryCount::default(), error)).0.add(&kv.key)
+                let failed = self.undecryptable.entry(class).or_insert(FailedKeys::new(error));
+                failed.keys.add(&kv.key);
             }
         }
     }
@@ -152,11 +177,12 @@ impl StartupScanResults {
     /// Returns the reason why the server must not start, if any. In a store with this server's objects,
     /// unknown keys and a single protobuf or CBOR value are tolerated.
     pub(super) fn startup_error(&self) -> Option<String> {
-        let found = if self.undecodable.0.count > 0 {
-            format!("a stock Kubernetes cluster's objects ({}: {})", self.undecodable.0, self.undecodable.1)
+        let tolerated_binary_values = usize::from(self.has_native);
+        let found = if let Some(FailedKeys { keys, first_error }) = &self.undecodable {
+            format!("a stock Kubernetes cluster's objects ({keys}: {first_error})")
         } else if self.upstream.count > 0 {
             format!("a stock Kubernetes cluster's objects without its namespaces ({})", self.upstream)
-        } else if self.binary.count > usize::from(self.has_native) {
+        } else if self.binary.count > tolerated_binary_values {
             format!("objects in protobuf or CBOR, as a stock kube-apiserver writes them ({})", self.binary)
         } else if self.unknown.count > 0 && !self.has_native {
             format!("keys in an unknown layout ({})", self.unknown)
@@ -170,20 +196,25 @@ impl StartupScanResults {
     }
 
     fn missing_key_error(&self) -> Option<String> {
-        let ((_, prefix), (keys, error)) = self.undecryptable.first_key_value()?;
-        let (found, remedy) = match prefix.is_empty() {
-            true => (
-                "unencrypted objects".to_owned(),
-                "Add the provider `identity` to the encryption configuration",
-            ),
-            false => (
-                format!("objects encrypted as {}", prefix.escape_ascii()),
-                "Give --encryption-provider-config with the key that wrote them; if that is lost, \
-                start with --allow-undecryptable-objects and delete them with etcdctl",
-            ),
-        };
+        let (class, FailedKeys { keys, first_error }) = self.undecryptable.first_key_value()?;
+        let found;
+        let remedy;
+        if class.encryption.is_empty() {
+            found = "unencrypted objects".to_owned();
+            remedy = "Add the provider `identity` to the encryption configuration";
+        } else {
+            found = format!("objects encrypted as {}", class.encryption.escape_ascii());
+            remedy = "Give --encryption-provider-config with the key that wrote them; if that is lost, \
+                start with --allow-undecryptable-objects and delete them with etcdctl";
+        }
         Some(format!(
-            "the store holds {found} ({keys}) that this server cannot read: {error}; nothing was written. {remedy}"
+            "the store holds {found} ({keys}) that this server cannot read: {first_error}; nothing was written. {remedy}"
         ))
     }
+}
+
+/// Returns the start of `bytes`, up to and including the `count`th separator.
+fn leading_segments(bytes: &Bytes, separator: u8, count: usize) -> Option<Bytes> {
+    let end = memchr::memchr_iter(separator, bytes).nth(count - 1)?;
+    Some(bytes.slice(..=end))
 }

@@ -9,7 +9,7 @@ use kube_api_http::BuildError;
 use kube_api_kinds::kinds::Kinds;
 use kube_store::{KeyRange, KeyValue, RangeRequest, Store};
 
-use crate::encrypt::{ENCRYPTED_PREFIX, Encryption};
+use crate::encrypt::{ENCRYPTED_PREFIX, Encryption, TransformError};
 use crate::stock::UpstreamKeyTranslation;
 use findings::{KnownKeyDirectories, StartupScanResults};
 
@@ -18,7 +18,8 @@ const REGISTRY_END: &[u8] = b"/registry0";
 /// The number of keys per range request.
 const PAGE_SIZE: usize = 4000;
 /// The key range of Events. They can fill most of a store and they expire, so only one page of them is scanned.
-const EVENTS_RANGE: (&[u8], &[u8]) = (b"/registry/core/events/", b"/registry/core/events0");
+const EVENTS_START: &[u8] = b"/registry/core/events/";
+const EVENTS_END: &[u8] = b"/registry/core/events0";
 
 /// A startup check that the server can read the store, given its kinds and encryption keys.
 #[derive(Debug)]
@@ -50,15 +51,19 @@ impl StartupStoreScan<'_> {
                     self.try_decrypt(kv, &mut findings).await;
                 }
             }
-            from = match page.last().filter(|_| page.len() == PAGE_SIZE) {
-                Some(last) if last.key.starts_with(EVENTS_RANGE.0) => Bytes::from_static(EVENTS_RANGE.1),
-                Some(last) => [&last.key, &[0][..]].concat().into(),
-                None => {
-                    return findings
-                        .startup_error()
-                        .map_or(Ok(()), |why| Err(BuildError::IncompatibleData(why)));
-                }
+
+            from = match page.last() {
+                _ if page.len() < PAGE_SIZE => break,
+                Some(last) if last.key.starts_with(EVENTS_START) => Bytes::from_static(EVENTS_END),
+                // A trailing zero byte gives the smallest key after the last one.
+                Some(last) => [&last.key[..], b"\0"].concat().into(),
+                None => break,
             };
+        }
+
+        match findings.startup_error() {
+            Some(reason) => Err(BuildError::IncompatibleData(reason)),
+            None => Ok(()),
         }
     }
 
@@ -71,7 +76,7 @@ impl StartupStoreScan<'_> {
         let Some(class) = findings.unverified_class(kv) else { return };
         let outcome = match self.encryption {
             Some(encryption) => encryption.check_decryptable(kv).await,
-            None => Err("no encryption configuration was given".to_owned()),
+            None => Err(TransformError::NotConfigured),
         };
         findings.record_decryption(class, kv, outcome);
     }

@@ -60,11 +60,9 @@ async fn converted_cache_recovers_from_failure_without_blocking_source() {
         &Default::default(),
         stop.clone(),
     );
-    let with = (
-        Arc::clone(&labels) as Arc<dyn Converter>,
-        Arc::new(StoreLookup::new(Arc::clone(&store), &Config::default())),
-    );
-    let cache = first.start_converted(&kind, with, &config, stop.clone());
+    let converter = Arc::clone(&labels) as Arc<dyn Converter>;
+    let services = Arc::new(StoreLookup::new(Arc::clone(&store), &Config::default()));
+    let cache = first.start_converted(&kind, converter, services, &config, stop.clone());
     let put = async |name: &str| {
         let object = format!(r#"{{"kind":"ConfigMap","apiVersion":"v1","metadata":{{"name":"{name}"}}}}"#);
         store.put(format!("/x/{name}"), object).await.expect("written")

@@ -71,9 +71,11 @@ impl WatchCache {
         timeout(BACKFILL_TIMEOUT, read).await.map_err(|_| expired("reading the store timed out"))??;
 
         let mut state = self.0.state.lock();
-        (state.list_count() == 1)
-            .then(|| state.history.field_index(&filter.kind, field).prepend(earlier, through))
-            .ok_or_else(|| expired("the cache has relisted"))
+        if state.list_count() != 1 {
+            return Err(expired("the cache has relisted"));
+        }
+        state.history.field_index(&filter.kind, field).prepend(earlier, through);
+        Ok(())
     }
 
     async fn backfill_changes(&self, after: Revision) -> Result<()> {
@@ -88,7 +90,9 @@ impl WatchCache {
 
         let mut state = self.0.state.lock();
         let is_adjacent = state.list_count() == 1 && state.history.start() == through;
-        let is_extended = is_adjacent && state.history.backfill(after, changes, budget);
-        is_extended.ok_or_else(|| expired("the history is full or has advanced"))
+        if !is_adjacent || !state.history.backfill(after, changes, budget) {
+            return Err(expired("the history is full or has advanced"));
+        }
+        Ok(())
     }
 }

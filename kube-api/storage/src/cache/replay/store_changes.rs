@@ -27,7 +27,8 @@ impl WatchCache {
 
         // Without a change at or after `through`, only a progress notification marks the end.
         let last_change = self.0.state.lock().history.last_revision();
-        let progress = last_change.is_none_or(|last| last < through).then(|| stream.progress());
+        let progress =
+            if last_change.is_none_or(|last| last < through) { Some(stream.progress()) } else { None };
         if progress.as_ref().is_some_and(|progress| !progress.is_exact) {
             return Err(expired("the store's progress notifications are not exact"));
         }
@@ -82,7 +83,9 @@ async fn next_response(stream: &mut WatchStream, progress: Option<&WatchProgress
 
     loop {
         let request_progress = async {
-            progress.inspect(|progress| progress.request());
+            if let Some(progress) = progress {
+                progress.request();
+            }
             tokio::time::sleep(PROGRESS_RETRY_INTERVAL).await;
         };
         tokio::select! {

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use prost::Message;
 
-use super::object::EncryptedObject;
-use crate::grpc::UnixGrpcClient;
+use super::error::KmsError;
+use super::object::{EncryptedObject, SOURCE_TYPE_SEED};
+use crate::grpc::{GrpcError, UnixGrpcClient};
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct StatusRequest {}
@@ -61,25 +62,27 @@ pub(super) struct DecryptResponse {
 #[derive(Debug)]
 pub(super) struct KmsClient(UnixGrpcClient);
 
+/// Returns a request ID, which the plugin may log.
 fn uid() -> String {
     uuid::Uuid::new_v4().to_string()
 }
 
 impl KmsClient {
     /// Creates a client for `endpoint`: `unix:///run/kms.sock`, or `unix:///@name` for an abstract socket.
-    pub(super) fn new(endpoint: &str, timeout: Duration) -> Result<Self, String> {
-        let path =
-            endpoint.strip_prefix("unix://").ok_or_else(|| format!("invalid endpoint {endpoint:?}"))?;
+    pub(super) fn new(endpoint: &str, timeout: Duration) -> Result<Self, KmsError> {
+        let Some(path) = endpoint.strip_prefix("unix://") else {
+            return Err(KmsError::InvalidEndpoint(endpoint.to_owned()));
+        };
         let socket = path.strip_prefix('/').filter(|name| name.starts_with('@')).unwrap_or(path);
         Ok(Self(UnixGrpcClient::new(socket, timeout)))
     }
 
-    pub(super) async fn status(&self) -> Result<StatusResponse, String> {
-        Ok(self.0.call("/v2.KeyManagementService/Status", StatusRequest {}).await?)
+    pub(super) async fn status(&self) -> Result<StatusResponse, GrpcError> {
+        self.0.call("/v2.KeyManagementService/Status", StatusRequest {}).await
     }
 
     /// Asks the KMS plugin to encrypt a DEK seed. The result is stored with each encrypted value.
-    pub(super) async fn encrypt(&self, seed: &[u8]) -> Result<EncryptedObject, String> {
+    pub(super) async fn encrypt(&self, seed: &[u8]) -> Result<EncryptedObject, GrpcError> {
         let request = EncryptRequest { plaintext: seed.to_vec(), uid: uid() };
         let response: EncryptResponse = self.0.call("/v2.KeyManagementService/Encrypt", request).await?;
         Ok(EncryptedObject {
@@ -87,12 +90,12 @@ impl KmsClient {
             key_id: response.key_id,
             seed: response.ciphertext,
             annotations: response.annotations,
-            source_type: 1,
+            source_type: SOURCE_TYPE_SEED,
         })
     }
 
     /// Asks the KMS plugin to decrypt the data encryption key (DEK) seed of a stored value.
-    pub(super) async fn decrypt(&self, object: &EncryptedObject) -> Result<Vec<u8>, String> {
+    pub(super) async fn decrypt(&self, object: &EncryptedObject) -> Result<Vec<u8>, GrpcError> {
         let request = DecryptRequest {
             ciphertext: object.seed.clone(),
             uid: uid(),

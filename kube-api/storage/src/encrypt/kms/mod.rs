@@ -5,6 +5,7 @@
 //! encrypts a new one when its key ID changes, and decrypts an old one when a read misses the seed cache.
 
 mod client;
+mod error;
 mod object;
 mod seed;
 
@@ -27,6 +28,8 @@ use super::validation::kms_timeout;
 use client::{KmsClient, StatusResponse};
 use object::{EncryptedObject, check_key_id, key_id_hash};
 use seed::DekSource;
+
+pub(crate) use error::KmsError;
 
 /// The intervals between KMS status probes, while the plugin is healthy and while it is not.
 const HEALTHY_PROBE_INTERVAL: Duration = Duration::from_secs(60);
@@ -62,11 +65,12 @@ impl KmsProvider {
     pub(in crate::encrypt) async fn start(
         config: &KmsConfiguration,
         tasks: &EncryptionTasks,
-    ) -> Result<Arc<Self>, String> {
-        let name = config.name.clone();
+    ) -> Result<Arc<Self>, KmsError> {
         if config.api_version == "v1" {
-            return Err("KMSv1 is deprecated and will only receive security updates going forward. Use KMSv2 instead.".to_owned());
+            return Err(KmsError::Version1);
         }
+
+        let name = config.name.clone();
         let timeout = kms_timeout(config).unwrap_or(Duration::from_secs(3));
         let provider = Arc::new(Self {
             prefix: format!("k8s:enc:kms:v2:{name}:"),
@@ -96,40 +100,44 @@ impl KmsProvider {
         match probed {
             Ok(()) => HEALTHY_PROBE_INTERVAL,
             Err(error) => {
-                tracing::warn!(name = self.name, error, "KMS provider is unhealthy");
+                tracing::warn!(name = self.name, %error, "KMS provider is unhealthy");
                 UNHEALTHY_PROBE_INTERVAL
             }
         }
     }
 
-    async fn probe(&self) -> Result<(), String> {
+    /// Asks the plugin for its status. Renews the seed for writes, or replaces it if the plugin's key has changed.
+    async fn probe(&self) -> Result<(), KmsError> {
         let started = Instant::now();
-        let StatusResponse { version, healthz, key_id } = self.client.status().await?;
+        let StatusResponse { version, healthz, key_id } =
+            self.client.status().await.map_err(KmsError::Status)?;
         if healthz != "ok" {
-            return Err(format!("got unexpected healthz status: {healthz}"));
+            return Err(KmsError::Unhealthy(healthz));
         }
         if !matches!(version.as_str(), "v2" | "v2beta1") {
-            return Err(format!("expected KMSv2 API version v2, got {version}"));
+            return Err(KmsError::UnsupportedVersion(version));
         }
-        check_key_id(&key_id)?;
+        check_key_id(&key_id).map_err(KmsError::StatusKeyId)?;
+
         let expires_at = started + SEED_WRITE_TTL;
-        if let Some(write_state) =
-            self.write_state.write().as_mut().filter(|write_state| write_state.object.key_id == key_id)
+        if let Some(active) = self.write_state.write().as_mut()
+            && active.object.key_id == key_id
         {
-            write_state.expires_at = expires_at;
+            active.expires_at = expires_at;
             return Ok(());
         }
+
         let seed = DekSource::new()?;
-        let object = self.client.encrypt(seed.bytes()).await;
-        let object = object.map_err(|error| format!("failed to encrypt DEK, error: {error}"))?;
+        let object = self.client.encrypt(seed.bytes()).await.map_err(KmsError::EncryptSeed)?;
         object.check_source()?;
+        // The plugin's key may change between the two calls. The next probe tries again.
         if object.key_id != key_id {
-            let status_hash = key_id_hash(&key_id);
-            let encrypt_hash = key_id_hash(&object.key_id);
-            return Err(format!(
-                "failed to rotate DEK, statusKeyIDHash={status_hash:?}, encryptKeyIDHash={encrypt_hash:?}"
-            ));
+            return Err(KmsError::KeyChanged {
+                status_hash: key_id_hash(&key_id),
+                encrypt_hash: key_id_hash(&object.key_id),
+            });
         }
+
         let seed = Arc::new(seed);
         self.cache_seed(object.seed_cache_key(), Arc::clone(&seed));
         *self.write_state.write() = Some(ActiveDekSeed { seed, object, expires_at });
@@ -144,47 +152,48 @@ impl KmsProvider {
         seeds.insert(source, seed);
     }
 
-    pub(in crate::encrypt) fn encrypt(&self, data: &[u8], storage_key: &[u8]) -> Result<Vec<u8>, String> {
-        let write_state = self.write_state.read().clone();
-        let ActiveDekSeed { seed, object, expires_at } = write_state.ok_or_else(|| {
-            format!("kmsv2 Provider {} is not healthy, and no key is known to write with", self.name)
-        })?;
-        if Instant::now() > expires_at {
-            return Err(format!(
-                "encryptedDEKSource with keyID hash {:?} expired",
-                key_id_hash(&object.key_id)
-            ));
+    pub(in crate::encrypt) fn encrypt(&self, data: &[u8], storage_key: &[u8]) -> Result<Vec<u8>, KmsError> {
+        let Some(active) = self.write_state.read().clone() else {
+            return Err(KmsError::NoSeed { provider: self.name.clone() });
+        };
+        if Instant::now() > active.expires_at {
+            return Err(KmsError::SeedExpired { key_id_hash: key_id_hash(&active.object.key_id) });
         }
-        Ok(object.encode_with_data(seed.seal(data, storage_key)?))
+
+        let ciphertext = active.seed.seal(data, storage_key)?;
+        Ok(active.object.encode_with_data(ciphertext))
     }
 
     pub(in crate::encrypt) async fn decrypt(
         &self,
         data: &[u8],
         storage_key: &[u8],
-    ) -> Result<DecryptedValue, String> {
+    ) -> Result<DecryptedValue, KmsError> {
         let object = EncryptedObject::decode_and_validate(data)?;
-        let source = object.seed_cache_key();
-        let cached = self.seeds.lock().get(&source).cloned();
-        let seed = match cached {
-            Some(seed) => seed,
-            None => {
-                let seed = self.client.decrypt(&object).await;
-                let seed = seed.map_err(|error| format!("failed to decrypt DEK, error: {error}"))?;
-                let seed = Arc::new(DekSource::from_decrypted(seed, object.source_type)?);
-                self.cache_seed(source, Arc::clone(&seed));
-                seed
-            }
-        };
+        let seed = self.seed_of(&object).await?;
         let plain = Bytes::from(seed.open(&object.data, storage_key)?);
-        let write_state = self.write_state.read();
-        let is_current = |write_state: &ActiveDekSeed| {
-            write_state.object.key_id == object.key_id && write_state.object.source_type == object.source_type
-        };
-        Ok((plain, !write_state.as_ref().is_some_and(is_current)))
+
+        let is_current = self.write_state.read().as_ref().is_some_and(|active| {
+            active.object.key_id == object.key_id && active.object.source_type == object.source_type
+        });
+        Ok(DecryptedValue { plain, is_stale: !is_current })
+    }
+
+    /// Returns the decrypted seed of a stored value, from the cache or else from the plugin.
+    async fn seed_of(&self, object: &EncryptedObject) -> Result<Arc<DekSource>, KmsError> {
+        let cache_key = object.seed_cache_key();
+        if let Some(seed) = self.seeds.lock().get(&cache_key) {
+            return Ok(Arc::clone(seed));
+        }
+
+        let secret = self.client.decrypt(object).await.map_err(KmsError::DecryptSeed)?;
+        let seed = Arc::new(DekSource::from_decrypted(secret, object.source_type)?);
+        self.cache_seed(cache_key, Arc::clone(&seed));
+        Ok(seed)
     }
 }
 
+/// Probes the plugin until the provider is dropped, as happens when the configuration is reloaded.
 async fn probe_loop(provider: Weak<KmsProvider>) {
     let mut delay = UNHEALTHY_PROBE_INTERVAL;
     loop {

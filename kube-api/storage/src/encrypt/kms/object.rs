@@ -6,9 +6,17 @@ use kube_api_values::names::dns1123_subdomain;
 use prost::Message;
 use sha2::{Digest, Sha256};
 
-/// Size limits in bytes: for the encrypted seed and the key ID each, and for all annotations together.
-const MAX_DEK_SOURCE_BYTES: usize = 1024;
-const MAX_ANNOTATIONS_BYTES: usize = 32 * 1024;
+use super::error::{KeyIdError, KmsError};
+
+/// The size limit of the encrypted seed, and of the key ID.
+pub(super) const MAX_DEK_SOURCE_BYTES: usize = 1024;
+/// The size limit of all annotations together.
+pub(super) const MAX_ANNOTATIONS_BYTES: usize = 32 * 1024;
+
+/// The `source_type` of a value whose DEK itself was encrypted by the plugin.
+pub(super) const SOURCE_TYPE_KEY: i32 = 0;
+/// The `source_type` of a value whose DEK is derived from a seed.
+pub(super) const SOURCE_TYPE_SEED: i32 = 1;
 
 /// The message `EncryptedObject` of `k8s.io/apiserver/pkg/storage/value/encrypt/envelope/kmsv2/v2`.
 #[derive(Clone, PartialEq, Message)]
@@ -25,49 +33,44 @@ pub(super) struct EncryptedObject {
     /// Metadata from the KMS plugin, which is passed back to it for decryption.
     #[prost(btree_map = "string, bytes", tag = "4")]
     pub(super) annotations: BTreeMap<String, Vec<u8>>,
-    /// Whether `seed` holds a seed (1) or the DEK itself (0).
+    /// [`SOURCE_TYPE_SEED`] or [`SOURCE_TYPE_KEY`].
     #[prost(int32, tag = "5")]
     pub(super) source_type: i32,
 }
 
 impl EncryptedObject {
-    pub(super) fn decode_and_validate(stored: &[u8]) -> Result<Self, String> {
-        let object = Self::decode(stored).map_err(|error| error.to_string())?;
-        if !matches!(object.source_type, 0 | 1) {
-            return Err(format!("unknown encryptedDEKSourceType: {}", object.source_type));
+    pub(super) fn decode_and_validate(stored: &[u8]) -> Result<Self, KmsError> {
+        let object = Self::decode(stored)?;
+        if !matches!(object.source_type, SOURCE_TYPE_KEY | SOURCE_TYPE_SEED) {
+            return Err(KmsError::UnknownSourceType(object.source_type));
         }
         if object.data.is_empty() {
-            return Err("encrypted data is empty".to_owned());
+            return Err(KmsError::EmptyData);
         }
         object.check_source()?;
         Ok(object)
     }
 
     /// Validates the parts that come from the KMS plugin: the encrypted seed, the key ID and the annotations.
-    pub(super) fn check_source(&self) -> Result<(), String> {
-        let length = self.seed.len();
-        if length == 0 {
-            return Err("failed to validate encrypted DEK source: encrypted DEK source is empty".to_owned());
+    pub(super) fn check_source(&self) -> Result<(), KmsError> {
+        if self.seed.is_empty() {
+            return Err(KmsError::EmptySeed);
         }
-        if length > MAX_DEK_SOURCE_BYTES {
-            return Err(format!(
-                "failed to validate encrypted DEK source: encrypted DEK source is {length} bytes, which exceeds the max size of {MAX_DEK_SOURCE_BYTES}"
-            ));
+        if self.seed.len() > MAX_DEK_SOURCE_BYTES {
+            return Err(KmsError::SeedTooLarge(self.seed.len()));
         }
-        check_key_id(&self.key_id).map_err(|error| format!("failed to validate key id: {error}"))?;
+        check_key_id(&self.key_id).map_err(KmsError::KeyId)?;
+
         let size: usize = self.annotations.iter().map(|(key, value)| key.len() + value.len()).sum();
         if size > MAX_ANNOTATIONS_BYTES {
-            return Err(format!(
-                "failed to validate annotations: total size of annotations is {size}, which exceeds the max size of {MAX_ANNOTATIONS_BYTES}"
-            ));
+            return Err(KmsError::AnnotationsTooLarge(size));
         }
-        let is_invalid = |key: &&String| !key.contains('.') || !dns1123_subdomain(key).is_empty();
-        match self.annotations.keys().find(is_invalid) {
-            Some(key) => Err(format!(
-                "failed to validate annotations: annotations: Invalid value: {key:?}: should be a domain with at least two segments separated by dots"
-            )),
-            None => Ok(()),
+        for key in self.annotations.keys() {
+            if !key.contains('.') || !dns1123_subdomain(key).is_empty() {
+                return Err(KmsError::InvalidAnnotationKey(key.clone()));
+            }
         }
+        Ok(())
     }
 
     /// Returns the cache key of this object's DEK seed.
@@ -81,12 +84,10 @@ impl EncryptedObject {
     }
 }
 
-pub(super) fn check_key_id(key_id: &str) -> Result<(), String> {
+pub(super) fn check_key_id(key_id: &str) -> Result<(), KeyIdError> {
     match key_id.len() {
-        0 => Err("keyID is empty".to_owned()),
-        length if length > MAX_DEK_SOURCE_BYTES => {
-            Err(format!("keyID is {length} bytes, which exceeds the max size of {MAX_DEK_SOURCE_BYTES}"))
-        }
+        0 => Err(KeyIdError::Empty),
+        length if length > MAX_DEK_SOURCE_BYTES => Err(KeyIdError::TooLong(length)),
         _ => Ok(()),
     }
 }

@@ -92,22 +92,29 @@ async fn kms_plugin_is_called_only_for_new_dek_seeds() {
     let plain = b"secret";
     let stored = kms.encrypt(plain, storage_key).unwrap();
     assert_ne!(stored, kms.encrypt(plain, storage_key).unwrap());
-    assert_eq!(kms.decrypt(&stored, storage_key).await.unwrap(), (Bytes::from_static(plain), false));
+    assert_eq!(
+        kms.decrypt(&stored, storage_key).await.unwrap(),
+        DecryptedValue { plain: Bytes::from_static(plain), is_stale: false }
+    );
     assert!(
-        kms.decrypt(&stored, b"/registry/b").await.unwrap_err().ends_with("message authentication failed")
+        kms.decrypt(&stored, b"/registry/b")
+            .await
+            .unwrap_err()
+            .to_string()
+            .ends_with("message authentication failed")
     );
     assert_eq!(*service.calls.lock(), ["Status", "Encrypt"]);
     // A newly started KMS provider asks the plugin to decrypt the DEK seed only once.
     let other = start(&socket).await;
     service.calls.lock().clear();
     for _ in 0..2 {
-        assert_eq!(other.decrypt(&stored, storage_key).await.unwrap().0, &plain[..]);
+        assert_eq!(other.decrypt(&stored, storage_key).await.unwrap().plain, &plain[..]);
     }
     assert_eq!(*service.calls.lock(), ["Decrypt"]);
     *service.key_id.lock() = "2";
     other.check_health().await;
     assert!(
-        other.is_healthy() && other.decrypt(&stored, storage_key).await.unwrap().1,
+        other.is_healthy() && other.decrypt(&stored, storage_key).await.unwrap().is_stale,
         "it would be written otherwise"
     );
 }
@@ -117,7 +124,7 @@ async fn kms_write_fails_while_plugin_is_unreachable() {
     let dir = tempfile::tempdir().unwrap();
     let kms = start(&dir.path().join("none")).await;
     assert!(!kms.is_healthy());
-    assert!(kms.encrypt(b"x", b"y").unwrap_err().contains("is not healthy"));
+    assert!(kms.encrypt(b"x", b"y").unwrap_err().to_string().contains("is not healthy"));
 }
 
 #[tokio::test]

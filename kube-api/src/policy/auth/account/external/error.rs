@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kube_api_storage::grpc::{self, GrpcError};
+use kube_api_storage::grpc::GrpcError;
 
 use super::MIN_LIFETIME_SECONDS;
 use super::keys::MAX_KEY_ID_BYTES;
@@ -40,8 +40,7 @@ impl SignerError {
     /// Whether the same call may succeed later.
     pub(super) fn is_transient(&self) -> bool {
         match self {
-            // The text is examined, because the signer's message may quote a gRPC error of its own backend.
-            Self::Call(error) => grpc::is_transient(&error.to_string()),
+            Self::Call(error) => error.is_transient(),
             _ => false,
         }
     }
