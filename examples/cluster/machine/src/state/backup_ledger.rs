@@ -45,14 +45,17 @@ impl BackupLedger {
         }
     }
 
+    /// Keeps the newest `limit` names of each reason.
     fn keep_newest(&mut self, limit: usize) {
         let mut counts = BTreeMap::new();
-        let is_kept = |name: &BackupFileName| {
+        let oldest_first = std::mem::take(&mut self.0);
+        for name in oldest_first.into_iter().rev() {
             let count = counts.entry(name.reason).or_insert(0);
-            *count += 1;
-            *count <= limit
-        };
-        self.0 = std::mem::take(&mut self.0).into_iter().rev().filter(is_kept).collect();
+            if *count < limit {
+                *count += 1;
+                self.0.insert(name);
+            }
+        }
     }
 }
 

@@ -18,11 +18,7 @@ pub(crate) struct CaPair {
 impl CaPair {
     /// Reads `ca.crt` and `ca.key`. Unlike opening a PKI directory, it never creates a CA.
     pub(crate) fn read(dir: &Path) -> Result<Self, Failure> {
-        let read = |name| {
-            let path = dir.join(name);
-            kube_shared_base::text::read(&path).map_err(|error| format!("{}: {error}", path.display()))
-        };
-        Ok(Self { cert_pem: read("ca.crt")?, key_pem: read("ca.key")? })
+        Ok(Self { cert_pem: read_pem(&dir.join("ca.crt"))?, key_pem: read_pem(&dir.join("ca.key"))? })
     }
 
     /// Issues a client certificate in the group `system:masters`.
@@ -33,18 +29,22 @@ impl CaPair {
         params.distinguished_name.push(DnType::OrganizationName, "system:masters");
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
 
-        let sign = |ca_key: &str| {
-            let issuer = Issuer::from_ca_cert_pem(&self.cert_pem, KeyPair::from_pem(ca_key).ok()?).ok()?;
-            Some(params.signed_by(&key, &issuer).ok()?.pem())
-                .filter(|cert| is_signed_by(cert, &self.cert_pem))
-        };
-        let cert_pem = self.key_pem.split_inclusive(END_OF_KEY).find_map(sign);
-
-        Ok(Identity {
-            cert_pem: cert_pem.ok_or("ca.key is not the key of ca.crt")?,
-            key_pem: key.serialize_pem(),
-        })
+        // During a rotation, the keys need not be in the order of the certificates, so each is tried.
+        for ca_key_pem in self.key_pem.split_inclusive(END_OF_KEY) {
+            if let Ok(ca_key) = KeyPair::from_pem(ca_key_pem)
+                && let Ok(issuer) = Issuer::from_ca_cert_pem(&self.cert_pem, ca_key)
+                && let Ok(certificate) = params.signed_by(&key, &issuer)
+                && is_signed_by(&certificate.pem(), &self.cert_pem)
+            {
+                return Ok(Identity { cert_pem: certificate.pem(), key_pem: key.serialize_pem() });
+            }
+        }
+        Err("ca.key is not the key of ca.crt".into())
     }
+}
+
+fn read_pem(path: &Path) -> Result<String, Failure> {
+    kube_shared_base::text::read(path).map_err(|error| format!("{}: {error}", path.display()).into())
 }
 
 #[cfg(test)]

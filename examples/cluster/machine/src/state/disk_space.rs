@@ -70,18 +70,18 @@ pub(crate) fn release_reserve_if_full(dir: &Path) {
 /// Creates the reserve file whenever it is missing and its disk has room.
 pub(crate) async fn keep_reserve(dir: &Path) -> Infallible {
     let path = dir.join(RESERVE_FILE);
-    let allocate = |file: &mut File| {
-        file.write_all(RESERVE_MAGIC)?;
-        Ok(fallocate(file, FallocateFlags::empty(), 0, RESERVE_BYTES)?)
-    };
-
     loop {
         if !path.exists()
             && free_bytes(&dir.join("store")) >= AMPLE_BYTES
-            && let Err(error) = kube_shared_base::file::replace_with(&path, 0o600, allocate)
+            && let Err(error) = kube_shared_base::file::replace_with(&path, 0o600, allocate_reserve)
         {
             tracing::debug!(%error, "failed to reserve disk space");
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+fn allocate_reserve(file: &mut File) -> std::io::Result<()> {
+    file.write_all(RESERVE_MAGIC)?;
+    Ok(fallocate(file, FallocateFlags::empty(), 0, RESERVE_BYTES)?)
 }

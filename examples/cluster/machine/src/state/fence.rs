@@ -76,8 +76,10 @@ pub(crate) fn reissue(dir: &Path) -> Result<(), Failure> {
     let pki = Pki::open(dir.join("pki"), Timestamp::now())?;
     names.dns.retain(|name| RecoveryEpoch::parse(name).is_none());
     names.dns.extend(read_epochs(dir)?.into_iter().map(RecoveryEpoch::server_name));
-    let dns = Vec::from_iter(names.dns.iter().map(String::as_str));
-    Ok(pki.server("apiserver", "kube-apiserver", &dns, &names.ips).map(drop)?)
+
+    let dns: Vec<&str> = names.dns.iter().map(String::as_str).collect();
+    pki.server("apiserver", "kube-apiserver", &dns, &names.ips)?;
+    Ok(())
 }
 
 /// Returns the latest recovery epoch (a fencing timestamp) among the SANs of this machine's API server certificate.
@@ -99,15 +101,18 @@ pub(crate) struct SubjectAltNames {
 
 impl SubjectAltNames {
     pub(crate) fn from_certificate(certificate: &CertificateDer<'_>) -> Option<Self> {
-        let parsed = x509_parser::parse_x509_certificate(certificate).ok()?.1;
+        let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
 
         let mut names = Self::default();
         for name in &parsed.subject_alternative_name().ok()??.value.general_names {
             match name {
                 GeneralName::DNSName(name) => names.dns.push((*name).to_owned()),
                 GeneralName::IPAddress(bytes) => {
-                    let v4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
-                    names.ips.extend(v4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from)));
+                    if let Ok(v4) = <[u8; 4]>::try_from(*bytes) {
+                        names.ips.push(IpAddr::from(v4));
+                    } else if let Ok(v6) = <[u8; 16]>::try_from(*bytes) {
+                        names.ips.push(IpAddr::from(v6));
+                    }
                 }
                 _ => {}
             }
@@ -115,8 +120,9 @@ impl SubjectAltNames {
         Some(names)
     }
 
+    /// Returns the recovery epochs among the DNS names, oldest first.
     pub(crate) fn epochs(&self) -> Vec<RecoveryEpoch> {
-        let mut epochs = Vec::from_iter(self.dns.iter().filter_map(|name| RecoveryEpoch::parse(name)));
+        let mut epochs: Vec<_> = self.dns.iter().filter_map(|name| RecoveryEpoch::parse(name)).collect();
         epochs.sort_unstable();
         epochs
     }

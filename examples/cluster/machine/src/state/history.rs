@@ -100,16 +100,19 @@ impl DataDirState {
         let Some(stored) = json_file::read::<serde_json::Value>(&dir.join(FILE))? else {
             return Ok(Self::default());
         };
-        match stored["format"].as_u64().filter(|format| *format > FORMAT.into()) {
-            None => serde_json::from_value(stored)
-                .map_err(|error| ErrorKind::DataLoss.because(format!("{FILE}: {error}"))),
-            Some(format) => Err(ErrorKind::NewerFormat.because(format!(
+
+        if let Some(format) = stored["format"].as_u64()
+            && format > u64::from(FORMAT)
+        {
+            return Err(ErrorKind::NewerFormat.because(format!(
                 "{} has format {format} of release {}, and this release reads up to {FORMAT}; nothing was changed: run the newer \
                  release, or `cluster restore` the backup that it took before the upgrade",
                 dir.display(),
                 stored["version"].as_str().unwrap_or("unknown"),
-            ))),
+            )));
         }
+        serde_json::from_value(stored)
+            .map_err(|error| ErrorKind::DataLoss.because(format!("{FILE}: {error}")))
     }
 
     pub(crate) fn write(&self, dir: &Path) -> Result<(), Failure> {
@@ -133,11 +136,14 @@ impl DataDirState {
         let mut state = stored.clone();
         edit(&mut state);
 
-        match stored.format {
-            _ if state == stored => Ok(()),
-            0 => state.write(dir),
-            _ => json_file::write(&dir.join(FILE), &state),
+        if state == stored {
+            return Ok(());
         }
+        // A file that did not exist names no release yet.
+        if stored.format == 0 {
+            state.set_release();
+        }
+        json_file::write(&dir.join(FILE), &state)
     }
 
     /// Writes the state of a starting machine. A full disk is no error if the stored state misleads no later start.
@@ -187,14 +193,23 @@ impl DataDirState {
         }
 
         let is_member = ControlPlaneMembership::read(dir)?.is_some_and(|membership| membership.votes);
-        let Some(lost) = self.lost_entry(dir, is_member).filter(|_| self.has_store || is_member) else {
+        if !self.has_store && !is_member {
             return Ok(());
-        };
+        }
+        let Some(lost) = self.lost_entry(dir, is_member) else { return Ok(()) };
 
-        let remedy = match is_member {
-            true => "if other control plane nodes run, `cluster leave --force` and join again; if none is left, `cluster restore FILE`".to_owned(),
-            false if lost == "store" => format!("`cluster restore FILE`, or delete {} and the store's remaining files to start with a new one", dir.join(FILE).display()),
-            false => format!("`cluster restore FILE`, or delete {} to start with a new one", dir.join(FILE).display()),
+        let file = dir.join(FILE);
+        let file = file.display();
+        let remedy = if is_member {
+            "if other control plane nodes run, `cluster leave --force` and join again; if none is left, \
+             `cluster restore FILE`"
+                .to_owned()
+        } else if lost == "store" {
+            format!(
+                "`cluster restore FILE`, or delete {file} and the store's remaining files to start with a new one"
+            )
+        } else {
+            format!("`cluster restore FILE`, or delete {file} to start with a new one")
         };
         Err(ErrorKind::DataLoss.because(format!(
             "{} is lost, and a cluster has run here: mount its disk; or {remedy}",
@@ -207,13 +222,17 @@ impl DataDirState {
         let has_ca = |pki: &str| ["ca.crt", "ca.key"].iter().any(|file| dir.join(pki).join(file).exists());
         let had_keys = self.keys.is_some();
 
-        let entries = [
-            ("store", !store::exists(dir)),
-            ("pki", had_keys && !has_ca("pki")),
-            ("pki/sa.key", had_keys && !dir.join("pki/sa.key").exists()),
-            ("pki/etcd", had_keys && is_member && !has_ca("pki/etcd")),
-        ];
-        entries.into_iter().find_map(|(name, is_lost)| is_lost.then_some(name))
+        if !store::exists(dir) {
+            Some("store")
+        } else if had_keys && !has_ca("pki") {
+            Some("pki")
+        } else if had_keys && !dir.join("pki/sa.key").exists() {
+            Some("pki/sa.key")
+        } else if had_keys && is_member && !has_ca("pki/etcd") {
+            Some("pki/etcd")
+        } else {
+            None
+        }
     }
 }
 

@@ -55,26 +55,20 @@ pub fn saved_log_flags(data_dir: &Path) -> LogFlags {
 
 impl JoinRecord {
     pub(crate) fn new(info: ClusterInfo, settings: PublishedSettings, machine: &MachineConfig) -> Self {
-        let server = info.server;
-        let ca = info.ca_pem;
-        let node_name = machine.node_name();
-        let node = NodeConfig::default();
-        let roles = ComponentOptions::default();
-
-        Self {
-            server,
+        let record = Self {
+            server: info.server,
             others: Vec::new(),
             recovery: None,
-            ca,
-            node_name,
-            node,
-            roles,
+            ca: info.ca_pem,
+            node_name: machine.node_name(),
+            node: NodeConfig::default(),
+            roles: ComponentOptions::default(),
             log: None,
             settings,
             departure: None,
             used_inputs: Vec::new(),
-        }
-        .with_settings(machine)
+        };
+        record.with_settings(machine)
     }
 
     /// Merges in the node and component settings that `machine` sets, and this process's log flags.
@@ -103,7 +97,10 @@ impl JoinRecord {
 
     /// Whether the machine has used this address, token and CA hash before. `None` if it kept no record of that.
     pub(crate) fn has_used(&self, request: &JoinRequest) -> Option<bool> {
-        (!self.used_inputs.is_empty()).then(|| self.used_inputs.contains(&input_digest(request)))
+        if self.used_inputs.is_empty() {
+            return None;
+        }
+        Some(self.used_inputs.contains(&input_digest(request)))
     }
 
     pub(crate) fn mark_used(&mut self, request: &JoinRequest) {

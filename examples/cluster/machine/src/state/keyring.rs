@@ -72,14 +72,16 @@ impl Keyring {
     pub(crate) fn from_configuration(pki: &Path) -> Option<Self> {
         let text = std::fs::read_to_string(pki.join(CONFIGURATION)).ok()?;
         let found: Value = serde_json::from_str(&text).ok()?;
-        let keys_at = |index: usize| {
-            Vec::<EncryptionKey>::deserialize(&found["resources"][0]["providers"][index]["secretbox"]["keys"])
-                .ok()
-        };
+        let providers = &found["resources"][0]["providers"];
 
-        let active = keys_at(0).and_then(|keys| Some(keys.first()?.name.clone()));
-        let keys = keys_at(0).or_else(|| keys_at(1)).unwrap_or_default();
-        let keyring = Self { keys, active, ..Self::default() };
+        // A key is active only if `secretbox` comes before `identity`.
+        let mut keyring = Self::default();
+        if let Ok(keys) = Vec::<EncryptionKey>::deserialize(&providers[0]["secretbox"]["keys"]) {
+            keyring.active = keys.first().map(|key| key.name.clone());
+            keyring.keys = keys;
+        } else if let Ok(keys) = Vec::<EncryptionKey>::deserialize(&providers[1]["secretbox"]["keys"]) {
+            keyring.keys = keys;
+        }
 
         // The order of the fields depends on the build's features.
         let generated = keyring.configuration();
@@ -110,10 +112,23 @@ impl Keyring {
     fn configuration(&self) -> String {
         let mut keys: Vec<_> = self.keys.iter().collect();
         keys.sort_by_key(|key| Some(&key.name) != self.active.as_ref());
-        let mut providers = Vec::from_iter((!keys.is_empty()).then(|| json!({"secretbox": {"keys": keys}})));
-        providers.insert(usize::from(self.active.is_some()).min(providers.len()), json!({"identity": {}}));
-        let resources = json!([{"resources": ["secrets"], "providers": providers}]);
-        json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration", "resources": resources}).to_string()
+
+        let secretbox = json!({"secretbox": {"keys": keys}});
+        let identity = json!({"identity": {}});
+        let providers = if self.keys.is_empty() {
+            vec![identity]
+        } else if self.active.is_some() {
+            vec![secretbox, identity]
+        } else {
+            vec![identity, secretbox]
+        };
+
+        let configuration = json!({
+            "apiVersion": "apiserver.config.k8s.io/v1",
+            "kind": "EncryptionConfiguration",
+            "resources": [{"resources": ["secrets"], "providers": providers}],
+        });
+        configuration.to_string()
     }
 
     /// Returns the configuration hash that an API server's metrics report once it has loaded these keys.

@@ -76,6 +76,7 @@ impl TrustedKeys {
     /// Whether a node with these annotations has completed the same rotation `step` as this machine.
     pub(crate) fn is_shared_by(&self, annotations: &BTreeMap<String, String>, step: RotationStep) -> bool {
         self.0.iter().filter(|(_, own)| own.len() > 1).all(|(key, own)| {
+            // A worker has no service account keys, and so lists none.
             let Some(theirs) = annotations.get(*key) else { return *key == SERVICE_ACCOUNT_KEYS };
             match step {
                 RotationStep::Trusted => own.iter().all(|key| theirs.split(',').any(|known| known == key)),

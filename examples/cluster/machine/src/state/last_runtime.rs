@@ -51,26 +51,47 @@ impl LastRuntime {
             None => None,
         };
 
-        let is_current =
-            |runtime: &Self| !runtime.is_simulated() || real_pods(dir).is_subset(&record.leftover_pods);
-        recorded.filter(is_current).or_else(|| Self::infer(dir))
+        let Some(recorded) = recorded else { return Self::infer(dir) };
+
+        // New real pods show that an earlier release, which ignores the record, has run since.
+        if recorded.is_simulated() && !real_pods(dir).is_subset(&record.leftover_pods) {
+            return Self::infer(dir);
+        }
+        Some(recorded)
     }
 
+    /// Infers the runtime from the files that it has left, for a directory of an earlier release.
     fn infer(dir: &Path) -> Option<Self> {
         let has = |name| dir.join(name).exists();
-        let has_sandboxes = !generated_names(dir, "sandboxes").is_empty();
+        if has("rootless/holder.json") {
+            return Some(Self::Rootless);
+        }
+        if has("network/cni-plugin.json") && generated_names(dir, "sandboxes").is_empty() {
+            return Some(Self::UnknownCri);
+        }
+
+        // The owner of the embedded runtime's image index shows whether it ran as root.
+        if let Ok(index) = dir.join("images.json").metadata() {
+            return Some(if index.uid() == 0 {
+                Self::Known(RuntimeChoice::Embedded)
+            } else {
+                Self::Rootless
+            });
+        }
+
         let has_run = DataDirState::read(dir).is_ok_and(|state| state.is_ready)
             || !generated_names(dir, "logs").is_empty();
+        if has("sandboxes") || !has_run {
+            return None;
+        }
 
-        match dir.join("images.json").metadata() {
-            _ if has("rootless/holder.json") => Some(Self::Rootless),
-            _ if has("network/cni-plugin.json") && !has_sandboxes => Some(Self::UnknownCri),
-            Ok(index) if index.uid() != 0 => Some(Self::Rootless),
-            Ok(_) => Some(Self::Known(RuntimeChoice::Embedded)),
-            Err(_) if has("sandboxes") || !has_run => None,
-            // A simulated node writes logs, but has no directory for its pods.
-            Err(_) if has("kubelet/pods") => Some(Self::UnknownCri),
-            Err(_) => (has("logs") && !has("network/host.json")).then_some(Self::Known(RuntimeChoice::Fake)),
+        // A simulated node writes logs, but has no directory for its pods.
+        if has("kubelet/pods") {
+            Some(Self::UnknownCri)
+        } else if has("logs") && !has("network/host.json") {
+            Some(Self::Known(RuntimeChoice::Fake))
+        } else {
+            None
         }
     }
 
@@ -194,8 +215,10 @@ pub(crate) fn save_custom(dir: &Path, opened: &OpenedRuntime) -> Result<(), Fail
 
 /// Records that the pods have been removed. A full disk keeps the old record, so that an uninstall can free it.
 pub(crate) fn release(dir: &Path) -> Result<(), Failure> {
-    let written = write(dir, RELEASED.to_owned(), BTreeSet::new());
-    written.or_else(|error| if is_disk_full(&error) { Ok(()) } else { Err(error) })
+    match write(dir, RELEASED.to_owned(), BTreeSet::new()) {
+        Err(error) if is_disk_full(&error) => Ok(()),
+        written => written,
+    }
 }
 
 fn write(dir: &Path, name: String, leftover_pods: BTreeSet<String>) -> Result<(), Failure> {
@@ -208,7 +231,10 @@ fn write(dir: &Path, name: String, leftover_pods: BTreeSet<String>) -> Result<()
     });
 
     // A record without a runtime misleads no later start, and so may stay as it is on a full disk.
-    saved.or_else(|error| if previous.is_none() && is_disk_full(&error) { Ok(()) } else { Err(error) })
+    match saved {
+        Err(error) if previous.is_none() && is_disk_full(&error) => Ok(()),
+        saved => saved,
+    }
 }
 
 fn custom_name(dir: &Path) -> Option<String> {

@@ -84,7 +84,8 @@ impl ControlPlaneMembership {
     }
 
     pub(crate) fn forget(dir: &Path) -> Result<(), Failure> {
-        [history::FILE, FILE].iter().try_for_each(|file| json_file::remove(&dir.join(file)))
+        json_file::remove(&dir.join(history::FILE))?;
+        json_file::remove(&dir.join(FILE))
     }
 
     /// Applies the settings that all control plane nodes share, and this member's node name. An explicit

@@ -45,34 +45,40 @@ pub(crate) fn recorded(dir: &Path) -> Result<Option<String>, Failure> {
 /// Returns the node name that a start would use.
 pub(crate) fn resolve(machine: &MachineConfig) -> Result<String, Failure> {
     let dir = &machine.data_dir;
-    let file = machine.data_dir.join(FILE);
-    let stored = match ControlPlaneMembership::read(dir)? {
-        Some(membership)
-            if machine.node.name.as_ref().is_some_and(|requested| *requested != membership.node) =>
-        {
+    let requested = machine.node.name.as_deref();
+
+    if let Some(membership) = ControlPlaneMembership::read(dir)? {
+        if requested.is_some_and(|requested| requested != membership.node) {
             return Err(ErrorKind::InvalidConfig.because(format!(
                 "--node-name: the other control plane nodes know this machine as {}",
                 membership.node
             )));
         }
-        Some(membership) => Some(membership.node),
-        None if machine.control_plane.store == StoreChoice::Memory => None,
-        // An earlier release may have saved a name under which the node never registered.
-        None => {
-            recorded(dir)?.filter(|name| machine.node.name.is_none() || machine.check_node_name(name).is_ok())
-        }
+        return Ok(membership.node);
+    }
+
+    // With an in-memory store, nothing is bound to the name of an earlier start.
+    let stored = if machine.control_plane.store == StoreChoice::Memory { None } else { recorded(dir)? };
+
+    let Some(requested) = requested else {
+        return match stored.or_else(|| from_kubelet_certificate(dir)) {
+            Some(name) => Ok(name),
+            None => from_host_name(machine),
+        };
     };
 
-    match (stored, &machine.node.name) {
-        (Some(stored), Some(requested)) if stored != *requested => Err(ErrorKind::InvalidConfig.because(format!(
-            "--node-name {requested}: this machine is the node {stored}, to which its volumes and pods are bound. To give them up, remove {}",
-            file.display()
-        ))),
-        (stored, requested) => {
-            let known = stored.or(requested.clone()).or_else(|| from_kubelet_certificate(dir));
-            known.map_or_else(|| from_host_name(machine), Ok)
-        }
+    // An earlier release may have saved an invalid name, under which the node never registered.
+    if let Some(stored) = stored
+        && stored != requested
+        && machine.check_node_name(&stored).is_ok()
+    {
+        return Err(ErrorKind::InvalidConfig.because(format!(
+            "--node-name {requested}: this machine is the node {stored}, to which its volumes and pods are bound. \
+             To give them up, remove {}",
+            dir.join(FILE).display()
+        )));
     }
+    Ok(requested.to_owned())
 }
 
 fn from_host_name(machine: &MachineConfig) -> Result<String, Failure> {

@@ -107,13 +107,17 @@ impl MachineRole {
 /// own cluster in the same directory.
 pub(crate) fn refuse_joined(dir: &Path) -> Result<(), Failure> {
     let PersistedJoinState { role, joined, .. } = PersistedJoinState::read(dir)?;
-    let belongs = joined.map(|JoinRecord { node_name, server, .. }| {
+    if let Some(message) = role.interruption_message(dir) {
+        return Err(ErrorKind::Refused.because(message));
+    }
+
+    if let Some(JoinRecord { node_name, server, .. }) = joined {
         let dir = dir.display();
-        format!("{dir} belongs to the node {node_name} of {server}: `cluster join` runs it, `cluster leave` ends that")
-    });
-    role.interruption_message(dir)
-        .or(belongs)
-        .map_or(Ok(()), |refusal| Err(ErrorKind::Refused.because(refusal)))
+        return Err(ErrorKind::Refused.because(format!(
+            "{dir} belongs to the node {node_name} of {server}: `cluster join` runs it, `cluster leave` ends that"
+        )));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

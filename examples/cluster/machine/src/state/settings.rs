@@ -23,6 +23,34 @@ pub(crate) struct ConfigMapEntry {
     pub(crate) key: &'static str,
 }
 
+impl ConfigMapEntry {
+    /// Builds the ConfigMap that holds `document`.
+    fn config_map(self, document: &Value) -> Value {
+        let Self { name, key } = self;
+        // JSON is valid YAML too.
+        let text = serde_saphyr::to_string(document).unwrap_or_else(|_| document.to_string());
+        json!({
+            "apiVersion": "v1",
+            "kind": "ConfigMap",
+            "metadata": {"name": name, "namespace": "kube-system"},
+            "data": {key: text},
+        })
+    }
+
+    fn parse(self, config_map: &DynamicObject) -> Result<Value, Failure> {
+        let text = config_map.data["data"][self.key].as_str().unwrap_or_default();
+        kube_api_values::yaml::from_str::<Value>(text)
+            .map_err(|error| format!("kube-system/{}: {error}", self.name).into())
+    }
+
+    /// Reads the ConfigMap from a store that no API server has opened.
+    async fn peek_in(self, store: &dyn kube_store::Store) -> Result<Option<DynamicObject>, Failure> {
+        let config_map = peek(store, &format!("core/configmaps/kube-system/{}", self.name)).await?;
+        // A missing or encrypted object is null, which does not deserialize.
+        Ok(serde_json::from_value(config_map).ok())
+    }
+}
+
 pub(crate) const CLUSTER: ConfigMapEntry =
     ConfigMapEntry { name: "kubeadm-config", key: "ClusterConfiguration" };
 pub(crate) const KUBELET: ConfigMapEntry = ConfigMapEntry { name: "kubelet-config", key: "kubelet" };
@@ -131,73 +159,90 @@ impl PublishedSettings {
 
     /// Builds the `kubeadm-config` and `kubelet-config` ConfigMaps, with extra fields for the
     /// `ClusterConfiguration`.
-    pub(crate) fn objects(&self, server: &str, first: &Value) -> [Value; 2] {
-        let join_cidrs =
-            |first, second| cidrs::comma_separated(&Vec::from_iter([first].into_iter().chain(second)));
-        let networking = json!({"dnsDomain": self.domain, "podSubnet": join_cidrs(self.cluster_cidr, self.second_cluster_cidr),
-            "serviceSubnet": join_cidrs(self.service_cidr, self.second_service_cidr)});
-        let endpoint = server.trim_start_matches("https://");
-        let mut cluster = json!({"apiVersion": "kubeadm.k8s.io/v1beta4", "kind": "ClusterConfiguration", "clusterName": "kubernetes",
-            "controlPlaneEndpoint": endpoint, "networking": networking});
-        for (key, value) in first.as_object().into_iter().flatten() {
-            cluster[key] = value.clone();
-        }
-
-        // Enable `serverTLSBootstrap`, because only kubelet serving certificates from the cluster CA are trusted.
-        let mut kubelet = json!({"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration",
-            "authentication": {"anonymous": {"enabled": false}, "webhook": {"enabled": true},
-                "x509": {"clientCAFile": "/etc/kubernetes/pki/ca.crt"}},
-            "authorization": {"mode": "Webhook"}, "clusterDNS": self.dns, "clusterDomain": self.domain,
-            "rotateCertificates": true, "serverTLSBootstrap": true, "staticPodPath": "/etc/kubernetes/manifests"});
-        self.kubelet.iter().for_each(|(field, value)| kubelet[field] = value.clone());
-
-        let map = |ConfigMapEntry { name, key }: ConfigMapEntry, content: &Value| {
-            let text = serde_saphyr::to_string(content).unwrap_or_else(|_| content.to_string());
-            json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "kube-system"},
-                "data": {key: text}})
-        };
-
-        let mut first = map(CLUSTER, &cluster);
-        let annotations = [
-            (LOAD_BALANCER_CIDR, self.load_balancer_cidr.map(|range| range.to_string())),
-            (OWNERS, Some(json!(self.owners).to_string())),
-            (POD_NETWORK, self.pod_network.clone()),
-            (FEATURES, Some(json!(self.features).to_string())),
-            (INGRESS_PORTS, self.ingress_ports.map(|ports| json!(ports).to_string())),
-        ];
-        for (key, value) in annotations.into_iter().filter_map(|(key, value)| Some((key, value?))) {
-            first["metadata"]["annotations"][key] = value.into();
-        }
-
-        [first, map(KUBELET, &kubelet)]
+    pub(crate) fn objects(&self, server: &str, extra_fields: &Value) -> [Value; 2] {
+        let mut cluster = CLUSTER.config_map(&self.cluster_configuration(server, extra_fields));
+        cluster["metadata"]["annotations"] = self.annotations();
+        [cluster, KUBELET.config_map(&self.kubelet_configuration())]
     }
 
+    fn cluster_configuration(&self, server: &str, extra_fields: &Value) -> Value {
+        let mut configuration = json!({
+            "apiVersion": "kubeadm.k8s.io/v1beta4",
+            "kind": "ClusterConfiguration",
+            "clusterName": "kubernetes",
+            "controlPlaneEndpoint": server.trim_start_matches("https://"),
+            "networking": {
+                "dnsDomain": self.domain,
+                "podSubnet": format_subnets(self.cluster_cidr, self.second_cluster_cidr),
+                "serviceSubnet": format_subnets(self.service_cidr, self.second_service_cidr),
+            },
+        });
+
+        if let Some(fields) = extra_fields.as_object() {
+            for (field, value) in fields {
+                configuration[field] = value.clone();
+            }
+        }
+        configuration
+    }
+
+    fn kubelet_configuration(&self) -> Value {
+        // Enable `serverTLSBootstrap`, because only kubelet serving certificates from the cluster CA are trusted.
+        let mut configuration = json!({
+            "apiVersion": "kubelet.config.k8s.io/v1beta1",
+            "kind": "KubeletConfiguration",
+            "authentication": {
+                "anonymous": {"enabled": false},
+                "webhook": {"enabled": true},
+                "x509": {"clientCAFile": "/etc/kubernetes/pki/ca.crt"},
+            },
+            "authorization": {"mode": "Webhook"},
+            "clusterDNS": self.dns,
+            "clusterDomain": self.domain,
+            "rotateCertificates": true,
+            "serverTLSBootstrap": true,
+            "staticPodPath": "/etc/kubernetes/manifests",
+        });
+
+        for (field, value) in &self.kubelet {
+            configuration[field] = value.clone();
+        }
+        configuration
+    }
+
+    fn annotations(&self) -> Value {
+        let mut annotations = json!({});
+        if let Some(cidr) = self.load_balancer_cidr {
+            annotations[LOAD_BALANCER_CIDR] = cidr.to_string().into();
+        }
+        annotations[OWNERS] = json!(self.owners).to_string().into();
+        if let Some(mode) = &self.pod_network {
+            annotations[POD_NETWORK] = mode.as_str().into();
+        }
+        annotations[FEATURES] = json!(self.features).to_string().into();
+        if let Some(ports) = self.ingress_ports {
+            annotations[INGRESS_PORTS] = json!(ports).to_string().into();
+        }
+        annotations
+    }
+
+    /// Parses the `kubeadm-config` and `kubelet-config` ConfigMaps.
     pub(crate) fn read(cluster: &DynamicObject, kubelet: &DynamicObject) -> Result<Self, Failure> {
-        let content = |map: &DynamicObject, ConfigMapEntry { name, key }: ConfigMapEntry| {
-            let text = map.data["data"][key].as_str().unwrap_or_default();
-            kube_api_values::yaml::from_str::<Value>(text)
-                .map_err(|error| format!("kube-system/{name}: {error}"))
-        };
+        let cluster_config = CLUSTER.parse(cluster)?;
+        let kubelet_config = KUBELET.parse(kubelet)?;
+        let (cluster_cidr, second_cluster_cidr) = parse_subnets(&cluster_config, "podSubnet")?;
+        let (service_cidr, second_service_cidr) = parse_subnets(&cluster_config, "serviceSubnet")?;
 
-        let cluster_config = content(cluster, CLUSTER)?;
-        let kubelet_config = content(kubelet, KUBELET)?;
-
-        // A dual-stack cluster lists two comma-separated CIDRs.
-        let nth = |name: &str, n| {
-            cluster_config["networking"][name].as_str()?.split(',').nth(n)?.trim().parse::<IpNet>().ok()
-        };
-        let range =
-            |name: &str| nth(name, 0).ok_or_else(|| format!("kube-system/{} names no {name}", CLUSTER.name));
         let annotation = |key: &str| cluster.metadata.annotations.as_ref()?.get(key);
         let dns = kubelet_config["clusterDNS"].as_array().into_iter().flatten();
         let cluster_domain =
             kubelet_config["clusterDomain"].as_str().and_then(|text| domain::parse(text).ok());
 
         let published = Self {
-            cluster_cidr: range("podSubnet")?,
-            service_cidr: range("serviceSubnet")?,
-            second_cluster_cidr: nth("podSubnet", 1),
-            second_service_cidr: nth("serviceSubnet", 1),
+            cluster_cidr,
+            service_cidr,
+            second_cluster_cidr,
+            second_service_cidr,
             load_balancer_cidr: annotation(LOAD_BALANCER_CIDR).and_then(|range| range.parse().ok()),
             dns: dns.filter_map(|ip| ip.as_str()?.parse().ok()).collect(),
             domain: cluster_domain.unwrap_or_else(|| domain::DEFAULT.into()),
@@ -252,23 +297,29 @@ impl PublishedSettings {
     }
 }
 
-/// Returns the Service, pod and load balancer CIDRs in the `kubeadm-config` ConfigMap, and the Service and
-/// pod CIDRs of a secondary IP family.
-pub(crate) fn published_ranges(map: Value) -> ([Option<IpNet>; 3], [Option<IpNet>; 2]) {
-    let object = |value| serde_json::from_value(value).ok();
-    let no_kubelet = object(json!({"data": {KUBELET.key: "{}"}}));
-    let settings = object(map)
-        .zip(no_kubelet)
-        .and_then(|(cluster, kubelet)| PublishedSettings::read(&cluster, &kubelet).ok());
+fn format_subnets(primary: IpNet, secondary: Option<IpNet>) -> String {
+    match secondary {
+        Some(secondary) => cidrs::comma_separated(&[primary, secondary]),
+        None => cidrs::comma_separated(&[primary]),
+    }
+}
 
-    settings
-        .map(|read| {
-            (
-                [Some(read.service_cidr), Some(read.cluster_cidr), read.load_balancer_cidr],
-                [read.second_service_cidr, read.second_cluster_cidr],
-            )
-        })
-        .unwrap_or_default()
+/// Parses a field of `networking`, in which a dual-stack cluster lists two comma-separated CIDRs.
+fn parse_subnets(cluster_config: &Value, field: &str) -> Result<(IpNet, Option<IpNet>), Failure> {
+    let text = cluster_config["networking"][field].as_str().unwrap_or_default();
+    let mut subnets = text.split(',').map(|subnet| subnet.trim().parse::<IpNet>());
+
+    let Some(Ok(primary)) = subnets.next() else {
+        return Err(format!("kube-system/{} names no {field}", CLUSTER.name).into());
+    };
+    Ok((primary, subnets.next().and_then(Result::ok)))
+}
+
+/// Reads the settings in the `kubeadm-config` ConfigMap alone. Those of the kubelet get their defaults.
+pub(super) fn from_kubeadm_config(config_map: Value) -> Option<PublishedSettings> {
+    let cluster: DynamicObject = serde_json::from_value(config_map).ok()?;
+    let empty_kubelet: DynamicObject = serde_json::from_value(json!({"data": {KUBELET.key: "{}"}})).ok()?;
+    PublishedSettings::read(&cluster, &empty_kubelet).ok()
 }
 
 /// The cluster-wide settings that each control plane node's flags last set, by node name. Comparable to
@@ -290,17 +341,20 @@ pub(crate) async fn read_latest(
         Some(store) => read_store(store).await?,
         None => None,
     };
-    let cache = cached(dir)?.filter(|_| *kind != StoreChoice::Memory);
+    let cache = cached(dir)?;
+    if *kind == StoreChoice::Memory {
+        return Ok(in_store);
+    }
     Ok(in_store.or(cache))
 }
 
+/// Returns `None` unless the store has both ConfigMaps, and they are valid.
 async fn read_store(store: &dyn kube_store::Store) -> Result<Option<PublishedSettings>, Failure> {
-    let read = async |name| {
-        let map = peek(store, &format!("core/configmaps/kube-system/{name}")).await?;
-        Ok::<_, Failure>(serde_json::from_value::<DynamicObject>(map).ok())
-    };
-    let maps = read(CLUSTER.name).await?.zip(read(KUBELET.name).await?);
-    Ok(maps.and_then(|(cluster, kubelet)| PublishedSettings::read(&cluster, &kubelet).ok()))
+    let cluster = CLUSTER.peek_in(store).await?;
+    let kubelet = KUBELET.peek_in(store).await?;
+
+    let (Some(cluster), Some(kubelet)) = (cluster, kubelet) else { return Ok(None) };
+    Ok(PublishedSettings::read(&cluster, &kubelet).ok())
 }
 
 pub(crate) fn save(dir: &Path, settings: &PublishedSettings) -> Result<(), Failure> {

@@ -51,7 +51,9 @@ impl SharedKeys {
     pub(crate) fn write(&self, dir: &Path, membership: &ControlPlaneMembership) -> Result<(), Failure> {
         for (file, text) in files(membership.shared_store.is_some()).zip(&self.0) {
             let path = dir.join("pki").join(file);
-            path.parent().map_or(Ok(()), make_private)?;
+            if let Some(parent) = path.parent() {
+                make_private(parent)?;
+            }
             kubeconfig::replace(&path, text).map_err(|error| format!("{}: {error}", path.display()))?;
         }
         Ok(())

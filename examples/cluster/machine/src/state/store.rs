@@ -19,10 +19,19 @@ use crate::config::{self};
 
 pub(crate) use kube_cluster_programs::etcd::{RESTORE_MARKER_KEY, refuse_unfinished_restore};
 
-/// Each storage engine's subdirectory of the data directory, its format, and the `--store` value that selects it.
-const ENGINE_DIRS: [(&str, Format, &str); 2] =
-    [("store", Format::Log, "embedded"), ("rocksdb", Format::RocksDb, "rocksdb")];
+const LOG_ENGINE: EngineLayout = EngineLayout { dir_name: "store", format: Format::Log, flag: "embedded" };
+const ROCKSDB_ENGINE: EngineLayout =
+    EngineLayout { dir_name: "rocksdb", format: Format::RocksDb, flag: "rocksdb" };
 const VERIFY_ATTEMPTS: usize = 4;
+
+/// The place and the format of a storage engine's files.
+struct EngineLayout {
+    /// The engine's subdirectory of the data directory.
+    dir_name: &'static str,
+    format: Format,
+    /// The value of `--store` that selects the engine.
+    flag: &'static str,
+}
 
 pub(crate) fn refuse_removed(dir: &Path) -> Result<(), Failure> {
     let message = "this machine's etcd member was removed from the cluster: run `cluster leave --force`, then join again";
@@ -94,28 +103,35 @@ fn corruption_remedy(dir: &Path) -> &'static str {
 
 /// Rejects a data directory whose objects the selected engine would not see. Writes nothing.
 pub(crate) fn check(spec: &StoreSpec) -> Result<(), Failure> {
-    let [(dir_name, format, _), (other, other_format, flag)] = match spec.kind {
-        _ if spec.is_external && spec.quota.is_some() => {
+    if spec.is_external {
+        if spec.quota.is_some() {
             return Err(ErrorKind::InvalidConfig
                 .because("--store-quota has no effect on an external etcd: set its --quota-backend-bytes"));
         }
-        _ if spec.is_external => return Ok(()),
-        config::StoreChoice::Embedded => ENGINE_DIRS,
-        config::StoreChoice::RocksDb => [ENGINE_DIRS[1], ENGINE_DIRS[0]],
+        return Ok(());
+    }
+
+    let (selected, other) = match spec.kind {
+        config::StoreChoice::Embedded => (LOG_ENGINE, ROCKSDB_ENGINE),
+        config::StoreChoice::RocksDb => (ROCKSDB_ENGINE, LOG_ENGINE),
         config::StoreChoice::Memory | config::StoreChoice::Etcd(_) => return Ok(()),
     };
 
-    let dir = spec.data_dir.join(dir_name);
-    let other = spec.data_dir.join(other);
-    format
+    let dir = spec.data_dir.join(selected.dir_name);
+    selected
+        .format
         .check(&dir)
         .map_err(|error| format!("{}: {error}", dir.display()))
         .with_kind(ErrorKind::WrongStore)?;
 
-    if Format::found_in(&dir)?.is_empty() && Format::found_in(&other)?.contains(&other_format) {
-        let other = other.display();
+    // The selected engine would start an empty cluster beside the existing one.
+    let other_dir = spec.data_dir.join(other.dir_name);
+    if Format::found_in(&dir)?.is_empty() && Format::found_in(&other_dir)?.contains(&other.format) {
         return Err(ErrorKind::WrongStore.because(format!(
-            "{other} holds this cluster's objects in another engine's format: start with --store {flag}, or move it away for an empty cluster"
+            "{} holds this cluster's objects in another engine's format: start with --store {}, or move it away \
+             for an empty cluster",
+            other_dir.display(),
+            other.flag
         )));
     }
     Ok(())

@@ -62,22 +62,27 @@ impl StoredCidrs {
             None => dir.join("store").read_dir().map_or(true, |mut entries| entries.next().is_none()),
         };
 
-        match (Self::from_data_dir(dir)?, store) {
-            _ if is_new => Ok(None),
-            (Some(stored), _) => Ok(Some(stored)),
-            (None, Some(store)) => Self::from_store(machine, store).await.map(Some),
-            (None, None) => Ok(Some(Self::from_manifests(&dir.join("manifests")))),
+        let recorded = Self::from_data_dir(dir)?;
+        if is_new {
+            return Ok(None);
+        }
+        if recorded.is_some() {
+            return Ok(recorded);
+        }
+
+        match store {
+            Some(store) => Self::from_store(machine, store).await.map(Some),
+            None => Ok(Some(Self::from_manifests(&dir.join("manifests")))),
         }
     }
 
     pub(crate) fn from_data_dir(dir: &Path) -> Result<Option<Self>, Failure> {
-        Ok(json_file::read(&dir.join(FILE))?.map(
-            |RangesFile { services, pods, load_balancers, second_family }| Self {
-                ranges: [services, pods, load_balancers].map(Some),
-                second: second_family,
-                ..Self::default()
-            },
-        ))
+        let Some(file) = json_file::read::<RangesFile>(&dir.join(FILE))? else { return Ok(None) };
+        Ok(Some(Self {
+            ranges: [Some(file.services), Some(file.pods), Some(file.load_balancers)],
+            second: file.second_family,
+            ..Self::default()
+        }))
     }
 
     /// Reads the CIDRs directly from the store, because data directories of format versions 1 and 2 have no
@@ -85,31 +90,42 @@ impl StoredCidrs {
     async fn from_store(machine: &MachineConfig, store: &dyn Store) -> Result<Self, Failure> {
         let service = peek(store, "core/services/default/kubernetes").await?;
         let node = peek(store, &format!("core/nodes/{}", machine.node_name())).await?;
-        let address = |text: &Value| text.as_str()?.split('/').next()?.parse().ok();
+        let kubeadm_config = peek(store, "core/configmaps/kube-system/kubeadm-config").await?;
+        let service_cidr = peek(store, "networking.k8s.io/servicecidrs/kubernetes").await?;
 
-        let (mut ranges, second) =
-            settings::published_ranges(peek(store, "core/configmaps/kube-system/kubeadm-config").await?);
-        let recorded = peek(store, "networking.k8s.io/servicecidrs/kubernetes").await?;
-        ranges[0] = ranges[0].or_else(|| recorded["spec"]["cidrs"][0].as_str()?.parse().ok());
+        let in_use = [address_in(&service["spec"]["clusterIP"]), address_in(&node["spec"]["podCIDR"]), None];
+        let Some(published) = settings::from_kubeadm_config(kubeadm_config) else {
+            let services = service_cidr["spec"]["cidrs"][0].as_str().and_then(|cidr| cidr.parse().ok());
+            return Ok(Self { ranges: [services, None, None], in_use, ..Self::default() });
+        };
 
         Ok(Self {
-            ranges,
-            second,
-            in_use: [address(&service["spec"]["clusterIP"]), address(&node["spec"]["podCIDR"]), None],
+            ranges: [
+                Some(published.service_cidr),
+                Some(published.cluster_cidr),
+                published.load_balancer_cidr,
+            ],
+            second: [published.second_service_cidr, published.second_cluster_cidr],
+            in_use,
         })
     }
 
     fn from_manifests(dir: &Path) -> Self {
-        let range = |role: &str, flag: &str| {
-            let manifest = std::fs::read_to_string(dir.join(role).with_extension("yaml")).ok()?;
-            let (_, value) = manifest.split_once(flag)?;
-            value.split(|c: char| !c.is_ascii_hexdigit() && !".:/".contains(c)).next()?.parse().ok()
-        };
-
-        let services = range("kube-apiserver", "--service-cluster-ip-range=");
-        Self {
-            ranges: [services, range("kube-controller-manager", "--cluster-cidr="), None],
-            ..Self::default()
-        }
+        let services = cidr_in_manifest(&dir.join("kube-apiserver.yaml"), "--service-cluster-ip-range=");
+        let pods = cidr_in_manifest(&dir.join("kube-controller-manager.yaml"), "--cluster-cidr=");
+        Self { ranges: [services, pods, None], ..Self::default() }
     }
+}
+
+/// Parses an IP address, or the address part of a CIDR.
+fn address_in(value: &Value) -> Option<IpAddr> {
+    value.as_str()?.split('/').next()?.parse().ok()
+}
+
+/// Returns the first CIDR after `flag` in a static pod's manifest.
+fn cidr_in_manifest(path: &Path, flag: &str) -> Option<IpNet> {
+    let manifest = std::fs::read_to_string(path).ok()?;
+    let (_, rest) = manifest.split_once(flag)?;
+    let cidr = rest.split(|c: char| !c.is_ascii_hexdigit() && !".:/".contains(c)).next()?;
+    cidr.parse().ok()
 }

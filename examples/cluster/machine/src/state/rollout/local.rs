@@ -62,7 +62,7 @@ pub(crate) struct Rejection {
     pub(crate) cause: String,
 }
 
-/// Describes a change of settings that this machine requests in vain.
+/// Describes a change of settings that this machine requests, but that has been rejected.
 pub fn rejected_settings(data_dir: &Path) -> Option<String> {
     LocalRollout::read(data_dir).rejected.first().map(Rejection::to_string)
 }
@@ -119,7 +119,9 @@ impl LocalRollout {
     /// Ends the trial. Its values are rejected if they are this machine's.
     pub(crate) fn fail(&mut self, cause: &str) {
         let Some(trial) = self.active_trial().cloned() else { return };
-        if let Some(values) = trial.change.settings().filter(|_| trial.is_own) {
+        if trial.is_own
+            && let Some(values) = trial.change.settings()
+        {
             self.rejected.push(Rejection { values: values.clone(), cause: cause.to_owned() });
             self.rejected_rollout.clone_from(&trial.id);
         }

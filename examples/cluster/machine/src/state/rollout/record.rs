@@ -95,7 +95,8 @@ impl fmt::Display for Rollout {
             Phase::Stopped(cause) => write!(f, "stopped after {progress}: {cause}"),
             Phase::Complete if self.skipped.is_empty() => f.write_str("complete"),
             Phase::Complete => {
-                write!(f, "complete, without {}", Vec::from_iter(self.skipped.clone()).join(", "))
+                let skipped: Vec<&str> = self.skipped.iter().map(String::as_str).collect();
+                write!(f, "complete, without {}", skipped.join(", "))
             }
         }
     }
@@ -131,8 +132,10 @@ impl fmt::Display for Change {
     }
 }
 
+/// Formats settings as command-line flags.
 pub(crate) fn describe(values: &DeclaredSettings) -> String {
-    Vec::from_iter(values.iter().map(|(name, value)| format!("--{name} {value}"))).join(" ")
+    let flags: Vec<String> = values.iter().map(|(name, value)| format!("--{name} {value}")).collect();
+    flags.join(" ")
 }
 
 pub(crate) fn new_id() -> String {

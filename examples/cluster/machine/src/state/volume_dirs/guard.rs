@@ -21,8 +21,11 @@ impl VolumeGuard for VolumeDirs {
             has_own_entry: own.is_some(),
         };
 
-        let is_conflict = matches!(choice, Choice::KeepRecorded | Choice::Refuse);
-        VolumeDirsRecord::set_conflict(&self.data_dir, name, is_conflict.then(|| conflict.clone()));
+        let reported = match choice {
+            Choice::KeepRecorded | Choice::Refuse => Some(conflict.clone()),
+            Choice::Recorded | Choice::Own => None,
+        };
+        VolumeDirsRecord::set_conflict(&self.data_dir, name, reported);
 
         match choice {
             Choice::Recorded | Choice::KeepRecorded => Ok(conflict.recorded),

@@ -39,13 +39,16 @@ pub(crate) fn volumes_on_disk(data_dir: &Path) -> BTreeSet<PathBuf> {
     volumes
 }
 
+/// Whether a volume has a name of the form `pvc-UID`.
 fn is_generated(name: &str) -> bool {
-    name.strip_prefix("pvc-").is_some_and(|uid| uid.len() == 36)
+    name.strip_prefix("pvc-").is_some_and(|uid| uid.len() == uuid::fmt::Hyphenated::LENGTH)
 }
 
+/// Returns the volumes in `dir`, or none if it cannot be read.
 fn entries(dir: &Path, is_volume: fn(&str) -> bool) -> BTreeSet<PathBuf> {
-    let entries = dir.read_dir().into_iter().flatten().flatten();
+    let Ok(entries) = dir.read_dir() else { return BTreeSet::new() };
     entries
+        .flatten()
         .filter(|entry| is_volume(&entry.file_name().to_string_lossy()))
         .map(|entry| entry.path())
         .collect()
@@ -107,7 +110,7 @@ impl VolumeDirs {
         })?;
         let recorded = recorded.local_storage_paths;
 
-        let mut own = BTreeSet::from_iter(self.all().cloned());
+        let mut own: BTreeSet<PathBuf> = self.all().cloned().collect();
         own.remove(&local_storage::default_path(data_dir));
         if own.contains(&self.current) {
             self.prepare_external(&recorded)?;
