@@ -88,7 +88,7 @@ impl UninstallProcedure {
             DataDirState::read(dir)
                 .map_err(|error| Refusal::NeedsForce(format!("{error}; or use --force")))?;
             last_runtime::check_reaches_pods(dir, &self.backends, "use --force")
-                .map_err(Refusal::NeedsForce)?;
+                .map_err(|error| Refusal::NeedsForce(error.to_string()))?;
         }
 
         // Deleting a copy takes no node out of a cluster.

@@ -37,6 +37,8 @@ pub(crate) fn check_room_for_restart(dir: &Path) -> Result<(), Failure> {
 }
 
 /// Fails if `count` images of `binary` may not fit. The running binary's stay until their containers are gone.
+///
+/// The error is the text of the machine's [`BinaryCheck`](super::rollout::BinaryCheck), which is stored on its Node.
 pub(crate) fn check_room_for_images(dir: &Path, binary: &Path, count: u64) -> Result<(), String> {
     let size = binary.metadata().map_or(0, |file| file.len());
     let needed = size.saturating_add(LIBRARY_BYTES).saturating_mul(count).saturating_add(AMPLE_BYTES);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::{DataDirRecord, generated_names, is_disk_full};
@@ -24,6 +24,19 @@ const RELEASED: &str = "none";
 
 const CHANGE_HINT: &str = "run that with --clean before changing the runtime";
 const UNKNOWN_CRI: &str = "this machine's pods are in another runtime: first run `cluster --clean` with the --runtime that it ran with";
+
+/// The directory's pods are in another runtime than the one that this program would use.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RuntimeMismatchError {
+    #[error("{}", UNKNOWN_CRI)]
+    UnknownCri,
+    #[error("the pods of {dir} are in the runtime {runtime}: run this program with --clean first")]
+    BuiltIn { dir: PathBuf, runtime: RuntimeChoice },
+    #[error(
+        "the pods of {dir} are in the custom runtime {name:?}: use the program that has it, or {alternative}"
+    )]
+    Custom { dir: PathBuf, name: String, alternative: &'static str },
+}
 
 /// The runtime that a data directory last ran with.
 #[derive(Debug, PartialEq)]
@@ -138,7 +151,7 @@ pub(crate) fn is_custom(machine: &MachineConfig) -> bool {
 }
 
 /// Fails if a change to or from a custom runtime would leave pods behind.
-pub(crate) fn check_custom(machine: &MachineConfig) -> Result<(), String> {
+pub(crate) fn check_custom(machine: &MachineConfig) -> Result<(), RuntimeMismatchError> {
     let dir = &machine.data_dir;
     if !machine.backends.has_runtime() {
         return check_reaches_pods(dir, &machine.backends, CHANGE_HINT);
@@ -151,31 +164,34 @@ pub(crate) fn check_custom(machine: &MachineConfig) -> Result<(), String> {
         {
             RuntimeChoice::Embedded
         }
-        Some(LastRuntime::UnknownCri) => return Err(UNKNOWN_CRI.to_owned()),
+        Some(LastRuntime::UnknownCri) => return Err(RuntimeMismatchError::UnknownCri),
         _ => return Ok(()),
     };
-    Err(format!(
-        "the pods of {} are in the runtime {previous}: run this program with --clean first",
-        dir.display()
-    ))
+    Err(RuntimeMismatchError::BuiltIn { dir: dir.clone(), runtime: previous })
 }
 
 /// Fails if the pods are in a custom runtime, and `backends` has none. The error ends with `alternative`.
 pub(crate) fn check_reaches_pods(
     dir: &Path,
     backends: &CustomBackends,
-    alternative: &str,
-) -> Result<(), String> {
+    alternative: &'static str,
+) -> Result<(), RuntimeMismatchError> {
     match custom_name(dir) {
-        Some(name) if !backends.has_runtime() => Err(missing_runtime(dir, &name, alternative)),
+        Some(name) if !backends.has_runtime() => {
+            Err(RuntimeMismatchError::Custom { dir: dir.to_owned(), name, alternative })
+        }
         _ => Ok(()),
     }
 }
 
 /// Fails if the pods are in a custom runtime of another name.
-pub(crate) fn check_custom_name(dir: &Path, name: &str) -> Result<(), String> {
+pub(crate) fn check_custom_name(dir: &Path, name: &str) -> Result<(), RuntimeMismatchError> {
     match custom_name(dir) {
-        Some(recorded) if recorded != name => Err(missing_runtime(dir, &recorded, CHANGE_HINT)),
+        Some(recorded) if recorded != name => Err(RuntimeMismatchError::Custom {
+            dir: dir.to_owned(),
+            name: recorded,
+            alternative: CHANGE_HINT,
+        }),
         _ => Ok(()),
     }
 }
@@ -242,13 +258,6 @@ fn custom_name(dir: &Path) -> Option<String> {
         LastRuntime::Custom(name) => Some(name),
         _ => None,
     }
-}
-
-fn missing_runtime(dir: &Path, name: &str, alternative: &str) -> String {
-    let dir = dir.display();
-    format!(
-        "the pods of {dir} are in the custom runtime {name:?}: use the program that has it, or {alternative}"
-    )
 }
 
 /// Returns the pods and sandboxes that have files, which simulated ones never do.
@@ -318,7 +327,7 @@ mod tests {
 
         let mut machine = MachineConfig::new(dir.path());
         machine.backends = CustomBackends::default().runtime(|_| std::future::pending());
-        assert_eq!(check_custom(&machine).unwrap_err(), UNKNOWN_CRI);
+        assert_eq!(check_custom(&machine).unwrap_err().to_string(), UNKNOWN_CRI);
         assert_eq!(check_is_known(&machine).unwrap_err().to_string(), UNKNOWN_CRI);
 
         release(dir.path()).unwrap();

@@ -94,7 +94,7 @@ impl LeaveProcedure {
         neighbors::refuse_copy(&self.data_dir, self.force)?;
         if !self.force {
             last_runtime::check_reaches_pods(&self.data_dir, &self.backends, "use --force")
-                .map_err(Refusal::NeedsForce)?;
+                .map_err(|error| Refusal::NeedsForce(error.to_string()))?;
         }
 
         let (facts, lock) = self.observe_and_lock(&records).await;
