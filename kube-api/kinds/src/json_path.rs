@@ -27,7 +27,14 @@ enum Step {
     /// `[A,B]`: the matches of each in turn.
     Union(Vec<Step>),
     /// `[?(…)]`: the array items that have the path, or for which the comparison holds.
-    Filter(Operand, Option<(String, Operand)>),
+    Filter(Operand, Option<Comparison>),
+}
+
+/// The operator and the right operand of a filter.
+#[derive(Debug, Clone, PartialEq)]
+struct Comparison {
+    operator: String,
+    right: Operand,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -89,25 +96,30 @@ impl JsonPath {
 
 /// Adds the first step of `text` to `steps`, and returns the remaining text.
 fn parse_step<'t>(text: &'t str, depth: usize, steps: &mut Vec<Step>) -> Option<&'t str> {
-    let name = match text.strip_prefix("..") {
-        Some(below) => {
-            steps.push(Step::Descend);
-            if !below.starts_with(|first: char| first.is_alphanumeric() || first == '_') {
-                return Some(below);
-            }
-            Some(below)
-        }
-        None => text.strip_prefix('.'),
-    };
+    if let Some(rest) = text.strip_prefix("..") {
+        steps.push(Step::Descend);
 
-    let (step, rest) = match name.map(parse_name) {
-        Some((name, rest)) => (if name == "*" { Step::Wildcard } else { Step::Field(name) }, rest),
-        None => {
-            split_bracket(text).and_then(|(inside, rest)| Some((parse_subscript(inside, depth)?, rest)))?
+        // A name follows `..` without a dot of its own.
+        if rest.starts_with(|first: char| first.is_alphanumeric() || first == '_') {
+            return Some(parse_field(rest, steps));
         }
-    };
-    steps.push(step);
+        return Some(rest);
+    }
+
+    if let Some(rest) = text.strip_prefix('.') {
+        return Some(parse_field(rest, steps));
+    }
+
+    let (inside, rest) = split_bracket(text)?;
+    steps.push(parse_subscript(inside, depth)?);
     Some(rest)
+}
+
+/// Adds the field name or wildcard at the start of `text` to `steps`, and returns the remaining text.
+fn parse_field<'t>(text: &'t str, steps: &mut Vec<Step>) -> &'t str {
+    let (name, rest) = parse_name(text);
+    steps.push(if name == "*" { Step::Wildcard } else { Step::Field(name) });
+    rest
 }
 
 /// Parses a field name, and returns it with the remaining text.
@@ -116,7 +128,11 @@ fn parse_name(text: &str) -> (String, &str) {
     let mut rest = text.char_indices();
     while let Some((at, c)) = rest.next() {
         match c {
-            '\\' => name.extend(rest.next().map(|(_, c)| c)),
+            '\\' => {
+                if let Some((_, escaped)) = rest.next() {
+                    name.push(escaped);
+                }
+            }
             c if ".,[]$@{} \t\r\n".contains(c) => return (name, text.get(at..).unwrap_or_default()),
             c => name.push(c),
         }
@@ -144,10 +160,10 @@ fn split_bracket(text: &str) -> Option<(&str, &str)> {
 }
 
 fn unquote(text: &str) -> Option<&str> {
-    let of = |quote: char| text.strip_circumfix(quote, quote);
-    of('\'').or_else(|| of('"'))
+    text.strip_circumfix('\'', '\'').or_else(|| text.strip_circumfix('"', '"'))
 }
 
+/// Parses the content of a bracket: a filter, a union or a single selector.
 fn parse_subscript(text: &str, depth: usize) -> Option<Step> {
     let text = text.trim();
     if let Some(condition) = text.strip_circumfix("?(", ')') {
@@ -169,14 +185,23 @@ fn parse_selector(text: &str) -> Option<Step> {
     }
 
     let text = if text == "*" { ":" } else { text };
-    let bound = |text: &str| if text.is_empty() { Some(None) } else { text.parse::<i64>().ok().map(Some) };
-    let (start, end, step) = match text.splitn(3, ':').map(bound).collect::<Option<Vec<_>>>()?[..] {
-        [index] => (index, Some(index.unwrap_or(0).checked_add(1)?).filter(|end| *end != 0), None),
-        [start, end] => (start, end, None),
-        [start, end, step] => (start, end, step),
-        _ => return None,
-    };
-    Some(Step::Slice { start: start.unwrap_or(0), end, step: step.unwrap_or(1) })
+    let mut bounds = Vec::new();
+    for part in text.splitn(3, ':') {
+        let bound = if part.is_empty() { None } else { Some(part.parse::<i64>().ok()?) };
+        bounds.push(bound);
+    }
+
+    match bounds[..] {
+        // An end of 0 would count from the start, so the last item is a slice without an end.
+        [Some(-1)] => Some(Step::Slice { start: -1, end: None, step: 1 }),
+        [index] => {
+            let start = index.unwrap_or(0);
+            Some(Step::Slice { start, end: Some(start.checked_add(1)?), step: 1 })
+        }
+        [start, end] => Some(Step::Slice { start: start.unwrap_or(0), end, step: 1 }),
+        [start, end, step] => Some(Step::Slice { start: start.unwrap_or(0), end, step: step.unwrap_or(1) }),
+        _ => None,
+    }
 }
 
 fn parse_filter(text: &str, depth: usize) -> Option<Step> {
@@ -187,7 +212,9 @@ fn parse_filter(text: &str, depth: usize) -> Option<Step> {
     let right = rest.trim_start_matches(OPERATOR_CHARS);
 
     let operator = rest.strip_suffix(right)?.to_owned();
-    Some(Step::Filter(parse_operand(left, depth)?, Some((operator, parse_operand(right, depth)?))))
+    let left = parse_operand(left, depth)?;
+    let right = parse_operand(right, depth)?;
+    Some(Step::Filter(left, Some(Comparison { operator, right })))
 }
 
 fn parse_operand(text: &str, depth: usize) -> Option<Operand> {
@@ -195,30 +222,40 @@ fn parse_operand(text: &str, depth: usize) -> Option<Operand> {
     if text.starts_with(['@', '$', '.', '[']) {
         return JsonPath::parse_nested(text, depth + 1).map(Operand::Path);
     }
-
-    let integer = || text.parse::<i64>().ok().map(Value::from);
-    let float = || text.parse::<f64>().ok().map(Value::from);
-    let boolean = || text.parse::<bool>().ok().map(Value::from);
-    let quoted =
-        unquote(text).map(|text| text.replace(r#"\""#, "\"").replace(r"\'", "'").replace(r"\\", r"\").into());
-    // An unquoted word compares with nothing, like `null`.
-    Some(Operand::Constant(quoted.or_else(integer).or_else(float).or_else(boolean).unwrap_or_default()))
+    Some(Operand::Constant(parse_constant(text)))
 }
 
+fn parse_constant(text: &str) -> Value {
+    if let Some(quoted) = unquote(text) {
+        quoted.replace(r#"\""#, "\"").replace(r"\'", "'").replace(r"\\", r"\").into()
+    } else if let Ok(integer) = text.parse::<i64>() {
+        integer.into()
+    } else if let Ok(float) = text.parse::<f64>() {
+        float.into()
+    } else if let Ok(boolean) = text.parse::<bool>() {
+        boolean.into()
+    } else {
+        // An unquoted word compares with nothing, like `null`.
+        Value::Null
+    }
+}
+
+/// Iterates over the items of an array or the values of an object.
 fn children(value: &Value) -> impl Iterator<Item = &Value> {
     let items = value.as_array().into_iter().flatten();
     items.chain(value.as_object().into_iter().flat_map(|map| map.values()))
 }
 
-/// Its methods return `None` if a step does not fit a value, or no visits remain.
+/// One evaluation of a path. Its methods return `None` if a step does not fit a value, or no visits remain.
 struct Search {
     remaining_visits: usize,
 }
 
 impl Search {
+    /// Counts `count` values against [`MAX_VISITS`].
     fn visit(&mut self, count: usize) -> Option<()> {
         self.remaining_visits = self.remaining_visits.saturating_sub(count);
-        (self.remaining_visits > 0).then_some(())
+        if self.remaining_visits > 0 { Some(()) } else { None }
     }
 
     fn path<'v>(&mut self, path: &JsonPath, value: &'v Value) -> Option<Vec<&'v Value>> {
@@ -229,7 +266,9 @@ impl Search {
             if *step == Step::Descend {
                 // With the name as part of this step, `MAX_VALUES` counts only the matches.
                 let name = steps.next_if(|next| matches!(next, Step::Field(_)));
-                values.iter().try_for_each(|value| self.descend(value, name, &mut found))?;
+                for value in &values {
+                    self.descend(value, name, &mut found)?;
+                }
             } else {
                 self.step(step, &values, &mut found)?;
             }
@@ -242,28 +281,39 @@ impl Search {
 
     fn step<'v>(&mut self, step: &Step, values: &[&'v Value], found: &mut Vec<&'v Value>) -> Option<()> {
         if let Step::Union(choices) = step {
-            return choices.iter().try_for_each(|choice| self.step(choice, values, found));
+            for choice in choices {
+                self.step(choice, values, found)?;
+            }
+            return Some(());
         }
 
         for value in values {
             let before = found.len();
             let room = MAX_VALUES.saturating_sub(before);
             match step {
-                Step::Field(name) => found.extend(value.get(name)),
+                Step::Field(name) => {
+                    if let Some(field) = value.get(name) {
+                        found.push(field);
+                    }
+                }
                 Step::Slice { .. } if value.is_null() => {}
-                Step::Slice { start, end, step } => match slice(value.as_array()?, *start, *end)? {
+                Step::Slice { start, end, step } => {
+                    let items = slice(value.as_array()?, *start, *end)?;
                     // As upstream, an empty slice hides the items of the later arrays too.
-                    [] => break,
-                    items => found.extend(
-                        items
-                            .iter()
-                            .step_by(usize::try_from(*step).ok().filter(|step| *step > 0)?)
-                            .take(room),
-                    ),
-                },
+                    if items.is_empty() {
+                        break;
+                    }
+                    if *step <= 0 {
+                        return None;
+                    }
+                    let step = usize::try_from(*step).ok()?;
+                    found.extend(items.iter().step_by(step).take(room));
+                }
                 Step::Filter(left, comparison) => {
                     for item in value.as_array()? {
-                        found.extend(self.matches(item, left, comparison.as_ref())?.then_some(item));
+                        if self.matches(item, left, comparison.as_ref())? {
+                            found.push(item);
+                        }
                     }
                 }
                 _ => found.extend(children(value).take(room)),
@@ -275,6 +325,7 @@ impl Search {
         Some(())
     }
 
+    /// Collects every non-empty array and object from `value` down, or the matches of the step `then` in each.
     fn descend<'v>(
         &mut self,
         value: &'v Value,
@@ -290,20 +341,22 @@ impl Search {
             Some(step) => self.step(step, &[value], found)?,
             None => found.push(value),
         }
-        children(value).try_for_each(|child| self.descend(child, then, found))
+        for child in children(value) {
+            self.descend(child, then, found)?;
+        }
+        Some(())
     }
 
-    fn matches(
-        &mut self,
-        item: &Value,
-        left: &Operand,
-        comparison: Option<&(String, Operand)>,
-    ) -> Option<bool> {
+    /// Whether an array item passes a filter.
+    fn matches(&mut self, item: &Value, left: &Operand, comparison: Option<&Comparison>) -> Option<bool> {
         self.visit(1)?;
         let left = self.operand(left, item);
-        let Some((operator, right)) = comparison else {
+        let Some(Comparison { operator, right }) = comparison else {
+            if self.remaining_visits == 0 {
+                return None;
+            }
             // As upstream, a path that does not fit the item counts as present.
-            return (self.remaining_visits > 0).then(|| left.is_none_or(|found| !found.is_empty()));
+            return Some(left.is_none_or(|found| !found.is_empty()));
         };
 
         match (left?.as_slice(), self.operand(right, item)?.as_slice()) {
@@ -323,7 +376,11 @@ impl Search {
 
 fn slice(items: &[Value], start: i64, end: Option<i64>) -> Option<&[Value]> {
     let length = i64::try_from(items.len()).ok()?;
-    let [start, end] = [start, end.unwrap_or(length)].map(|at| if at < 0 { at + length } else { at });
+    let end = end.unwrap_or(length);
+
+    // A negative bound counts from the end.
+    let start = if start < 0 { start + length } else { start };
+    let end = if end < 0 { end + length } else { end };
     if start == end {
         return Some(&[]);
     }

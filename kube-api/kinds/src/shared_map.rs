@@ -35,7 +35,9 @@ impl<K: Hash + Eq + Clone, V: Clone> SharedMap<K, V> {
         let index = self.bucket_index(&key);
         let bucket = Arc::make_mut(&mut self.buckets[index]);
         bucket.retain(|(other, _)| *other != key);
-        bucket.extend(value.map(|value| (key, value)));
+        if let Some(value) = value {
+            bucket.push((key, value));
+        }
     }
 
     /// Iterates over the entries in arbitrary order.

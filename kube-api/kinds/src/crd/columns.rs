@@ -24,19 +24,23 @@ pub(crate) fn printer(version: &Value) -> Printer {
     Printer::from_crd_columns(columns.iter().filter_map(parse_column))
 }
 
+/// Parses a column; `None` if its type is unknown or its JSONPath is invalid.
 fn parse_column(column: &Value) -> Option<(Column, JsonPath)> {
-    let known = |names: &[&'static str], name: &str| names.iter().copied().find(|known| *known == name);
+    let ty = text(column, "/type");
+    let format = text(column, "/format");
+    let priority = column["priority"].as_i64().unwrap_or_default();
     let json_path = text(column, "/jsonPath");
     let description = match text(column, "/description") {
         "" => format!("Custom resource definition column (in JSONPath format): {json_path}"),
         given => given.to_owned(),
     };
+
     let definition = Column {
         name: Cow::Owned(text(column, "/name").to_owned()),
-        ty: known(&TYPES, text(column, "/type"))?,
-        format: known(&FORMATS, text(column, "/format")).unwrap_or_default(),
+        ty: TYPES.into_iter().find(|known| *known == ty)?,
+        format: FORMATS.into_iter().find(|known| *known == format).unwrap_or_default(),
         description: Cow::Owned(description),
-        priority: column["priority"].as_i64().and_then(|p| i32::try_from(p).ok()).unwrap_or_default(),
+        priority: i32::try_from(priority).unwrap_or_default(),
     };
     Some((definition, JsonPath::parse(json_path)?))
 }

@@ -8,17 +8,44 @@ use super::check::approval::{self, ApprovalState};
 use super::definition::is_condition_true;
 use super::names::{UsedCrdNames, accept_names};
 
+/// The state of one of a CRD's conditions.
+#[derive(Debug, Clone, Copy)]
+pub struct ConditionState<'s> {
+    /// `True` or `False`.
+    pub status: &'s str,
+    /// The cause in CamelCase, for programs.
+    pub reason: &'s str,
+    /// The cause in words, for people.
+    pub message: &'s str,
+}
+
+const NO_CONFLICTS: ConditionState<'static> =
+    ConditionState { status: "True", reason: "NoConflicts", message: "no conflicts found" };
+const ESTABLISHED: ConditionState<'static> = ConditionState {
+    status: "True",
+    reason: "InitialNamesAccepted",
+    message: "the initial names have been accepted",
+};
+const NOT_ESTABLISHED: ConditionState<'static> =
+    ConditionState { status: "False", reason: "NotAccepted", message: "not all names are accepted" };
+
 /// Sets a condition. Its `lastTransitionTime` changes only if its status does.
-pub fn set_condition(crd: &mut Value, ty: &str, [status, reason, message]: [&str; 3], now: &str) {
+pub fn set_condition(crd: &mut Value, ty: &str, state: ConditionState<'_>, now: &str) {
     let mut condition = json!({
-        "type": ty, "status": status, "reason": reason, "message": message, "lastTransitionTime": now,
+        "type": ty,
+        "status": state.status,
+        "reason": state.reason,
+        "message": state.message,
+        "lastTransitionTime": now,
     });
+
     let status = field_mut(crd, "status");
     let conditions = status.entry("conditions").or_insert(Value::Null);
     if !conditions.is_array() {
         *conditions = json!([]);
     }
     let Some(conditions) = conditions.as_array_mut() else { return };
+
     match conditions.iter_mut().find(|existing| existing["type"] == ty) {
         Some(existing) => {
             if existing["status"] == condition["status"] {
@@ -34,22 +61,21 @@ pub fn set_condition(crd: &mut Value, ty: &str, [status, reason, message]: [&str
 pub fn reconcile_status(crd: &mut Value, used_names: &UsedCrdNames<'_>, now: &str) {
     let (names, conflict) = accept_names(crd, used_names);
     field_mut(crd, "status").insert("acceptedNames".to_owned(), names);
-    match &conflict {
+
+    let names_accepted = match &conflict {
         Some(conflict) => {
-            set_condition(crd, "NamesAccepted", ["False", conflict.reason, &conflict.message], now);
-            if !is_condition_true(crd, "Established") {
-                let refused = ["False", "NotAccepted", "not all names are accepted"];
-                set_condition(crd, "Established", refused, now);
-            }
+            ConditionState { status: "False", reason: conflict.reason, message: &conflict.message }
         }
-        None => {
-            set_condition(crd, "NamesAccepted", ["True", "NoConflicts", "no conflicts found"], now);
-            if !is_condition_true(crd, "Established") {
-                let accepted = ["True", "InitialNamesAccepted", "the initial names have been accepted"];
-                set_condition(crd, "Established", accepted, now);
-            }
-        }
+        None => NO_CONFLICTS,
+    };
+    set_condition(crd, "NamesAccepted", names_accepted, now);
+
+    // An established CRD stays so despite a conflict, since it keeps the names that were accepted earlier.
+    if !is_condition_true(crd, "Established") {
+        let established = if conflict.is_some() { NOT_ESTABLISHED } else { ESTABLISHED };
+        set_condition(crd, "Established", established, now);
     }
+
     if approval::is_protected_group(text(crd, "/spec/group")) {
         set_approval_condition(crd, now);
     }
@@ -63,7 +89,9 @@ fn set_approval_condition(crd: &mut Value, now: &str) {
         ApprovalState::Missing => ("False", "MissingAnnotation"),
         ApprovalState::Invalid => ("False", "InvalidAnnotation"),
     };
-    set_condition(crd, "KubernetesAPIApprovalPolicyConformant", [status, reason, &message], now);
+
+    let state = ConditionState { status, reason, message: &message };
+    set_condition(crd, "KubernetesAPIApprovalPolicyConformant", state, now);
 }
 
 /// Whether a CRD's status may need an update: its names are not all accepted, it is not established, or its

@@ -35,21 +35,47 @@ pub fn is_condition_true(crd: &Value, ty: &str) -> bool {
 
 /// Returns the sort key for Kubernetes version priority: GA, then beta, then alpha, each newest first, and
 /// other names last.
-pub fn version_priority(version: &str) -> (Reverse<(u8, u32, u32)>, String) {
-    let parsed = || {
+pub fn version_priority(version: &str) -> VersionPriority {
+    VersionPriority { parsed: Reverse(KubeVersion::parse(version)), name: version.to_owned() }
+}
+
+/// A sort key that orders the preferred API version first.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct VersionPriority {
+    parsed: Reverse<Option<KubeVersion>>,
+    name: String,
+}
+
+/// A version name in Kubernetes' form, such as `v2` or `v1beta3`. The fields are in order of significance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct KubeVersion {
+    stability: Stability,
+    major: u32,
+    minor: u32,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Stability {
+    Alpha,
+    Beta,
+    Stable,
+}
+
+impl KubeVersion {
+    fn parse(version: &str) -> Option<Self> {
         let rest = version.strip_prefix('v')?;
         let digits = rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len());
-        let (major, stage) = rest.split_at(digits);
-        let (rank, minor) = if stage.is_empty() {
-            (3, 0)
-        } else if let Some(minor) = stage.strip_prefix("beta") {
-            (2, minor.parse().ok()?)
+        let (major, suffix) = rest.split_at(digits);
+
+        let (stability, minor) = if suffix.is_empty() {
+            (Stability::Stable, 0)
+        } else if let Some(minor) = suffix.strip_prefix("beta") {
+            (Stability::Beta, minor.parse().ok()?)
         } else {
-            (1, stage.strip_prefix("alpha")?.parse().ok()?)
+            (Stability::Alpha, suffix.strip_prefix("alpha")?.parse().ok()?)
         };
-        Some((rank, major.parse().ok()?, minor))
-    };
-    (Reverse(parsed().unwrap_or_default()), version.to_owned())
+        Some(Self { stability, major: major.parse().ok()?, minor })
+    }
 }
 
 #[cfg(test)]

@@ -29,8 +29,9 @@ fn validate_value(schema: &StructuralSchema, value: &Value, path: &str, errors: 
         Value::Array(items) => {
             validate_unique_items(&schema.list_type, items, path, errors);
             if let Some(schema) = schema.items.as_deref() {
-                let items = items.iter().enumerate();
-                items.for_each(|(at, item)| validate_value(schema, item, &format!("{path}[{at}]"), errors));
+                for (at, item) in items.iter().enumerate() {
+                    validate_value(schema, item, &format!("{path}[{at}]"), errors);
+                }
             }
         }
         _ => {}
@@ -38,7 +39,7 @@ fn validate_value(schema: &StructuralSchema, value: &Value, path: &str, errors: 
 }
 
 fn validate_unique_items(list: &SchemaListType, items: &[Value], path: &str, errors: &mut Vec<FieldError>) {
-    let names: Vec<Value> = match list {
+    let item_keys: Vec<Value> = match list {
         SchemaListType::Atomic => return,
         SchemaListType::Set => items.to_vec(),
         SchemaListType::Map(keys) => {
@@ -50,30 +51,43 @@ fn validate_unique_items(list: &SchemaListType, items: &[Value], path: &str, err
             items.iter().map(|item| item_key(keys, item)).collect()
         }
     };
+
     // Hash the serialized keys, which is linear in the list's length; comparing all pairs would be quadratic.
-    let mut seen = HashMap::new();
-    for (at, name) in names.into_iter().enumerate() {
-        let times: &mut usize = seen.entry(name.to_string()).or_default();
-        *times += 1;
-        if *times == 2 {
-            errors.push(FieldError::duplicate(format!("{path}[{at}]"), name));
+    let mut occurrences: HashMap<String, usize> = HashMap::new();
+    for (at, key) in item_keys.into_iter().enumerate() {
+        let count = occurrences.entry(key.to_string()).or_default();
+        *count += 1;
+
+        // Each duplicate is reported once, however often it repeats.
+        if *count == 2 {
+            errors.push(FieldError::duplicate(format!("{path}[{at}]"), key));
         }
     }
 }
 
-/// Returns a function that correlates an item of a `map` list with the item of the old list that has the same keys.
-pub(super) fn correlate_old_items<'o>(
-    list: &'o SchemaListType,
-    old: Option<&'o Value>,
-) -> impl Fn(&Value) -> Option<&'o Value> {
-    let (keys, items): (&[String], &[Value]) = match (list, old) {
-        (SchemaListType::Map(keys), Some(Value::Array(items))) => (keys, items),
-        _ => (&[], &[]),
-    };
-    let old_by_key: HashMap<_, _> =
-        items.iter().map(|item| (item_key(keys, item).to_string(), item)).collect();
-    move |item| {
-        if old_by_key.is_empty() { None } else { old_by_key.get(&item_key(keys, item).to_string()).copied() }
+/// The items of the old object's `map` list, indexed by their keys for validation ratcheting.
+#[derive(Default)]
+pub(super) struct OldItems<'o> {
+    keys: &'o [String],
+    by_key: HashMap<String, &'o Value>,
+}
+
+impl<'o> OldItems<'o> {
+    /// Indexes the old list. The index is empty for other list types, whose items have no identity.
+    pub(super) fn new(list: &'o SchemaListType, old: Option<&'o Value>) -> Self {
+        let (SchemaListType::Map(keys), Some(Value::Array(items))) = (list, old) else {
+            return Self::default();
+        };
+        let by_key = items.iter().map(|item| (item_key(keys, item).to_string(), item)).collect();
+        Self { keys, by_key }
+    }
+
+    /// Returns the old item that has the same keys as `item`.
+    pub(super) fn correlate(&self, item: &Value) -> Option<&'o Value> {
+        if self.by_key.is_empty() {
+            return None;
+        }
+        self.by_key.get(&item_key(self.keys, item).to_string()).copied()
     }
 }
 

@@ -39,39 +39,50 @@ pub struct NameConflict {
 /// Returns a CRD's new `acceptedNames` and the last conflict, if any. A previously accepted name is kept
 /// until its replacement is accepted.
 pub fn accept_names(crd: &Value, used_names: &UsedCrdNames<'_>) -> (Value, Option<NameConflict>) {
-    let empty = Value::Null;
-    let requested = crd.at("/spec/names").unwrap_or(&empty);
-    let previously_accepted = crd.at("/status/acceptedNames").unwrap_or(&empty);
+    let requested = &crd["spec"]["names"];
+    let previously_accepted = &crd["status"]["acceptedNames"];
     let mut accepted = previously_accepted.as_object().cloned().unwrap_or_default();
+
     let mut conflict = None;
-    let in_use_message = |name: &str| format!("{name:?} is already in use");
-    for (key, reason, used) in [
-        ("plural", "PluralConflict", &used_names.resources),
-        ("singular", "SingularConflict", &used_names.resources),
-        ("shortNames", "ShortNamesConflict", &used_names.resources),
-        ("kind", "KindConflict", &used_names.kinds),
-        ("listKind", "ListKindConflict", &used_names.kinds),
-    ] {
-        let names = |of: &'_ Value| -> Vec<String> {
-            let value = of.get(key);
-            let list =
-                value.and_then(Value::as_array).into_iter().flatten().chain(value.filter(|v| v.is_string()));
-            list.filter_map(|name| name.as_str().map(str::to_owned)).collect()
-        };
-        let own = names(previously_accepted);
-        let conflicts: Vec<String> = names(requested)
-            .iter()
-            .filter(|name| !own.contains(name) && used.contains(name.as_str()))
-            .map(|name| in_use_message(name))
+    for (key, reason) in CONFLICT_REASONS {
+        let used = if matches!(key, "kind" | "listKind") { &used_names.kinds } else { &used_names.resources };
+
+        // The used names include this CRD's own, which are no conflict.
+        let own = name_list(&previously_accepted[key]);
+        let conflicts: Vec<String> = name_list(&requested[key])
+            .into_iter()
+            .filter(|name| !own.contains(name) && used.contains(*name))
+            .map(|name| format!("{name:?} is already in use"))
             .collect();
+
         match conflicts.as_slice() {
             [] => accept_requested(&mut accepted, requested, key),
             [one] => conflict = Some(NameConflict { reason, message: one.clone() }),
             several => conflict = Some(NameConflict { reason, message: format!("[{}]", several.join(", ")) }),
         }
     }
+
+    // Categories are meant to be shared, so they never conflict.
     accept_requested(&mut accepted, requested, "categories");
     (Value::Object(accepted), conflict)
+}
+
+/// The fields of `spec.names` that can conflict, each with its reason in the `NamesAccepted` condition.
+const CONFLICT_REASONS: [(&str, &str); 5] = [
+    ("plural", "PluralConflict"),
+    ("singular", "SingularConflict"),
+    ("shortNames", "ShortNamesConflict"),
+    ("kind", "KindConflict"),
+    ("listKind", "ListKindConflict"),
+];
+
+/// Returns the names in a field that holds either one name or a list of them.
+fn name_list(field: &Value) -> Vec<&str> {
+    match field {
+        Value::String(name) => vec![name.as_str()],
+        Value::Array(names) => names.iter().filter_map(Value::as_str).collect(),
+        _ => Vec::new(),
+    }
 }
 
 fn accept_requested(accepted: &mut Map<String, Value>, requested: &Value, key: &str) {
@@ -81,11 +92,13 @@ fn accept_requested(accepted: &mut Map<String, Value>, requested: &Value, key: &
     };
 }
 
-/// Validates a kind name, which must be a DNS-1035 label apart from upper case letters.
+/// Returns the validation message for a kind name that is not a DNS-1035 label apart from upper case letters.
 pub(crate) fn validate_kind_name(name: &str) -> Option<String> {
-    let found = names::dns1035_label(&name.to_lowercase());
-    (!found.is_empty())
-        .then(|| format!("may have mixed case, but should otherwise match: {}", found.join(",")))
+    let messages = names::dns1035_label(&name.to_lowercase());
+    if messages.is_empty() {
+        return None;
+    }
+    Some(format!("may have mixed case, but should otherwise match: {}", messages.join(",")))
 }
 
 #[cfg(test)]

@@ -20,20 +20,25 @@ pub(super) const MAX_UNKNOWN_FIELDS: usize = 100;
 /// the unknown fields.
 pub fn prune(schema: &StructuralSchema, object: &mut Value) -> Vec<String> {
     let mut pruner = UnknownFieldPruner::default();
-    match object {
-        Value::Object(map) if schema.preserves_unknown_fields => {
-            pruner.prune_declared_fields(map, schema, true)
+    if let Value::Object(map) = object {
+        // The root is a resource, whether or not its schema says so.
+        let is_resource = true;
+        if schema.preserves_unknown_fields {
+            pruner.prune_declared_fields(map, schema, is_resource);
+        } else {
+            pruner.prune_object(map, schema, is_resource);
         }
-        Value::Object(map) => pruner.prune_object(map, schema, true),
-        _ => {}
     }
+
     prune_nulls(Some(schema), object);
     pruner.unknown.extend(embedded::coerce_metadata(schema, object));
     pruner.unknown
 }
 
+/// Removes unknown fields and records their paths.
 #[derive(Default)]
 struct UnknownFieldPruner {
+    /// The path of the current value. One buffer is reused, so that known fields cost no allocation.
     path: String,
     unknown: Vec<String>,
 }
@@ -48,7 +53,9 @@ impl UnknownFieldPruner {
             }
             (Value::Object(map), Some(schema)) => self.prune_object(map, schema, schema.is_embedded),
             (Value::Object(map), None) => {
-                map.keys().for_each(|name| self.record_unknown(name));
+                for name in map.keys() {
+                    self.record_unknown(name);
+                }
                 map.clear();
             }
             (Value::Array(items), schema) => {
@@ -59,11 +66,12 @@ impl UnknownFieldPruner {
         }
     }
 
-    fn prune_object(&mut self, map: &mut JsonMap, schema: &StructuralSchema, keeps_meta: bool) {
+    fn prune_object(&mut self, map: &mut JsonMap, schema: &StructuralSchema, is_resource: bool) {
         map.retain(|name, value| {
-            if keeps_meta && META_FIELDS.contains(&name.as_str()) {
+            if is_resource && META_FIELDS.contains(&name.as_str()) {
                 return true;
             }
+
             let child_schema = schema.child(name);
             match child_schema {
                 Some(schema) => self.with_field(name, |pruner| pruner.prune_value(value, schema)),
@@ -87,11 +95,12 @@ impl UnknownFieldPruner {
         }
     }
 
-    fn prune_declared_fields(&mut self, map: &mut JsonMap, schema: &StructuralSchema, keeps_meta: bool) {
+    fn prune_declared_fields(&mut self, map: &mut JsonMap, schema: &StructuralSchema, is_resource: bool) {
         for (name, value) in map.iter_mut() {
-            if !(keeps_meta && META_FIELDS.contains(&name.as_str()))
-                && let Some(schema) = schema.child(name)
-            {
+            if is_resource && META_FIELDS.contains(&name.as_str()) {
+                continue;
+            }
+            if let Some(schema) = schema.child(name) {
                 self.with_field(name, |pruner| pruner.prune_value(value, schema));
             }
         }
@@ -131,15 +140,18 @@ fn prune_nulls(schema: Option<&StructuralSchema>, value: &mut Value) {
         Value::Object(map) => map.retain(|name, value| {
             let schema = schema.and_then(|schema| schema.child(name)).flatten();
             let drops_null = schema.is_some_and(|schema| !schema.is_nullable && schema.default.is_none());
-            let keep = !(value.is_null() && drops_null);
-            if keep {
-                prune_nulls(schema, value);
+            if value.is_null() && drops_null {
+                return false;
             }
-            keep
+
+            prune_nulls(schema, value);
+            true
         }),
         Value::Array(items) => {
             let schema = schema.and_then(|schema| schema.items.as_deref());
-            items.iter_mut().for_each(|item| prune_nulls(schema, item));
+            for item in items {
+                prune_nulls(schema, item);
+            }
         }
         _ => {}
     }
@@ -149,30 +161,54 @@ fn prune_nulls(schema: Option<&StructuralSchema>, value: &mut Value) {
 /// multiply, even when a stored object is read after its CRD has changed, so defaulting stops at a size
 /// budget.
 pub fn apply_defaults(schema: &StructuralSchema, value: &mut Value) {
-    budget::with_current_or_default_budget(|| _ = apply_defaults_recursively(schema, value));
+    budget::with_current_or_default_budget(|| {
+        // The error only ends the recursion. The value keeps the defaults that fitted into the budget.
+        _ = apply_defaults_recursively(schema, value);
+    });
 }
 
-/// Applies defaults recursively; returns `None` once the budget is exhausted.
-fn apply_defaults_recursively(schema: &StructuralSchema, value: &mut Value) -> Option<()> {
-    if let Some(default) = schema.default.as_ref().filter(|_| value.is_null() && !schema.is_nullable) {
-        *value = budget::spend(MemoryCost::of(default)).then(|| default.clone())?;
+/// The memory budget does not allow another default.
+struct BudgetExhausted;
+
+fn spend(cost: MemoryCost) -> Result<(), BudgetExhausted> {
+    budget::spend(cost).ok_or(BudgetExhausted)
+}
+
+fn apply_defaults_recursively(schema: &StructuralSchema, value: &mut Value) -> Result<(), BudgetExhausted> {
+    if let Some(default) = &schema.default
+        && value.is_null()
+        && !schema.is_nullable
+    {
+        spend(MemoryCost::of(default))?;
+        *value = default.clone();
     }
+
     match (value, schema.items.as_deref()) {
         (Value::Object(map), _) => {
-            for (name, schema) in &schema.properties {
-                if let Some(default) = schema.default.as_ref().filter(|_| !map.contains_key(name)) {
-                    budget::spend(MemoryCost::field(map, name, default)).then_some(())?;
+            // Absent fields come first, so that the defaults nested in their defaults apply too.
+            for (name, property) in &schema.properties {
+                if let Some(default) = &property.default
+                    && !map.contains_key(name)
+                {
+                    spend(MemoryCost::field(map, name, default))?;
                     map.insert(name.clone(), default.clone());
                 }
             }
-            let mut declared = map.iter_mut().filter_map(|(name, value)| Some((schema.child(name)??, value)));
-            declared.try_for_each(|(schema, value)| apply_defaults_recursively(schema, value))
+
+            for (name, field) in map {
+                if let Some(Some(field_schema)) = schema.child(name) {
+                    apply_defaults_recursively(field_schema, field)?;
+                }
+            }
         }
-        (Value::Array(items), Some(schema)) => {
-            items.iter_mut().try_for_each(|item| apply_defaults_recursively(schema, item))
+        (Value::Array(items), Some(item_schema)) => {
+            for item in items {
+                apply_defaults_recursively(item_schema, item)?;
+            }
         }
-        _ => Some(()),
+        _ => {}
     }
+    Ok(())
 }
 
 #[cfg(test)]

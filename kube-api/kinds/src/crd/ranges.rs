@@ -1,34 +1,45 @@
 //! From Kubernetes 1.36, a numeric `format` such as `int32` limits the range of values.
 
-use serde_json::Value;
+use std::ops::RangeInclusive;
 
-/// Each OpenAPI type and format, with its minimum and maximum value.
-const FORMAT_RANGES: [(&str, &str, f64, f64); 3] = [
-    ("integer", "int32", i32::MIN as f64, i32::MAX as f64),
-    ("integer", "int64", i64::MIN as f64, i64::MAX as f64),
-    ("number", "float", f32::MIN as f64, f32::MAX as f64),
-];
+use serde_json::{Map, Value};
 
 /// Narrows the `minimum` and `maximum` in a schema and its subschemas to the range of their `format`.
 pub(crate) fn apply_format_ranges(schema: &mut Value) {
-    let Value::Object(map) = schema else { return };
-    let is = |key: &str, word: &str| map.get(key).is_some_and(|given| given == word);
-    if let Some(&(.., min, max)) =
-        FORMAT_RANGES.iter().find(|(ty, format, ..)| is("type", ty) && is("format", format))
-    {
-        for (key, limit, sign) in [("minimum", min, -1.0), ("maximum", max, 1.0)] {
-            if map.get(key).and_then(Value::as_f64).is_none_or(|declared| declared * sign > limit * sign) {
-                map.insert(key.to_owned(), limit.into());
-            }
+    let Value::Object(schema) = schema else { return };
+
+    if let Some(range) = format_range(schema) {
+        let (min, max) = range.into_inner();
+        if schema.get("minimum").and_then(Value::as_f64).is_none_or(|declared| declared < min) {
+            schema.insert("minimum".to_owned(), min.into());
+        }
+        if schema.get("maximum").and_then(Value::as_f64).is_none_or(|declared| declared > max) {
+            schema.insert("maximum".to_owned(), max.into());
         }
     }
-    for (key, inner) in map {
-        match (key.as_str(), inner) {
+
+    for (keyword, value) in schema {
+        match (keyword.as_str(), value) {
             ("properties", Value::Object(properties)) => {
-                properties.values_mut().for_each(apply_format_ranges)
+                for property in properties.values_mut() {
+                    apply_format_ranges(property);
+                }
             }
-            ("items" | "additionalProperties", inner) => apply_format_ranges(inner),
+            ("items" | "additionalProperties", subschema) => apply_format_ranges(subschema),
             _ => {}
         }
+    }
+}
+
+/// Returns the range of a schema's `type` and `format`, if they limit it.
+fn format_range(schema: &Map<String, Value>) -> Option<RangeInclusive<f64>> {
+    let ty = schema.get("type")?.as_str()?;
+    let format = schema.get("format")?.as_str()?;
+
+    match (ty, format) {
+        ("integer", "int32") => Some(f64::from(i32::MIN)..=f64::from(i32::MAX)),
+        ("integer", "int64") => Some(i64::MIN as f64..=i64::MAX as f64),
+        ("number", "float") => Some(f64::from(f32::MIN)..=f64::from(f32::MAX)),
+        _ => None,
     }
 }

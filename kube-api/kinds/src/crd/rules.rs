@@ -23,5 +23,7 @@ impl CelValidator for rules::CelValidationRules {
 
 /// Compiles the CEL rules of a stored `openAPIV3Schema`. Returns `None` if there are none.
 pub(crate) fn compile_stored(schema: &Value) -> Option<Arc<dyn CelValidator>> {
-    Some(Arc::new(rules::compile(schema, "", RuleOrigin::Stored).0?))
+    // Errors were reported to the client that wrote the CRD.
+    let (compiled, _errors) = rules::compile(schema, "", RuleOrigin::Stored);
+    Some(Arc::new(compiled?))
 }

@@ -51,18 +51,20 @@ pub enum SchemaListType {
     Map(Vec<String>),
 }
 
+/// The keywords of a schema that restrict a value without affecting its structure.
 #[derive(Debug, Default)]
 pub struct ValueValidations {
     /// The `format`; empty if it is unset or unrecognized.
     pub format: String,
-    /// The upper bound, and whether it is exclusive.
-    pub(crate) maximum: Option<(f64, bool)>,
-    pub(crate) minimum: Option<(f64, bool)>,
+    pub(crate) maximum: Option<NumericBound>,
+    pub(crate) minimum: Option<NumericBound>,
     pub(crate) multiple_of: Option<f64>,
     /// `minLength` and `maxLength`.
-    pub length: MinMaxCount,
-    pub items: MinMaxCount,
-    pub properties: MinMaxCount,
+    pub length: CountBounds,
+    /// `minItems` and `maxItems`.
+    pub items: CountBounds,
+    /// `minProperties` and `maxProperties`.
+    pub properties: CountBounds,
     pub(crate) has_unique_items: bool,
     pub pattern: Option<SchemaPattern>,
     pub enum_values: Vec<Value>,
@@ -73,7 +75,31 @@ pub struct ValueValidations {
     pub(crate) not: Option<StructuralSchema>,
 }
 
-pub type MinMaxCount = (Option<i64>, Option<i64>);
+/// A schema's `minimum` or `maximum`.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct NumericBound {
+    pub(crate) limit: f64,
+    pub(crate) is_exclusive: bool,
+}
+
+impl NumericBound {
+    fn parse(schema: &Value, limit_key: &str, exclusive_key: &str) -> Option<Self> {
+        Some(Self { limit: schema[limit_key].as_f64()?, is_exclusive: flag(schema, exclusive_key) })
+    }
+}
+
+/// The inclusive bounds on a number of characters, items or properties.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct CountBounds {
+    pub min: Option<i64>,
+    pub max: Option<i64>,
+}
+
+impl CountBounds {
+    fn parse(schema: &Value, min_key: &str, max_key: &str) -> Self {
+        Self { min: schema[min_key].as_i64(), max: schema[max_key].as_i64() }
+    }
+}
 
 fn text<'v>(schema: &'v Value, key: &str) -> &'v str {
     schema.get(key).and_then(Value::as_str).unwrap_or_default()
@@ -85,7 +111,11 @@ fn flag(schema: &Value, key: &str) -> bool {
 
 fn strings(schema: &Value, key: &str) -> Vec<String> {
     let list = schema.get(key).and_then(Value::as_array).into_iter().flatten();
-    list.filter_map(|v| v.as_str().map(str::to_owned)).collect()
+    list.filter_map(Value::as_str).map(str::to_owned).collect()
+}
+
+fn parse_subschema(schema: &Value, key: &str) -> Option<StructuralSchema> {
+    schema.get(key).filter(|subschema| subschema.is_object()).map(StructuralSchema::parse)
 }
 
 fn parse_subschemas(schema: &Value, key: &str) -> Vec<StructuralSchema> {
@@ -110,7 +140,7 @@ impl StructuralSchema {
                 Some(Value::Bool(allowed)) => AdditionalProperties::Allowed(*allowed),
                 Some(schema) => AdditionalProperties::Schema(Box::new(Self::parse(schema))),
             },
-            items: schema.get("items").filter(|s| s.is_object()).map(|s| Box::new(Self::parse(s))),
+            items: parse_subschema(schema, "items").map(Box::new),
             default: schema.get("default").filter(|default| !default.is_null()).cloned(),
             list_type: match text(schema, "x-kubernetes-list-type") {
                 "set" => SchemaListType::Set,
@@ -161,26 +191,25 @@ impl ValueValidations {
         if !VALIDATION_KEYWORDS.iter().any(|keyword| schema.get(keyword).is_some()) {
             return None;
         }
-        let number = |key: &str| schema.get(key).and_then(Value::as_f64);
-        let count = |key: &str| schema.get(key).and_then(Value::as_i64);
+
         let pattern = text(schema, "pattern");
         let format = text(schema, "format");
         Some(Self {
             format: if super::values::is_known_format(format) { format.to_owned() } else { String::new() },
-            maximum: number("maximum").map(|bound| (bound, flag(schema, "exclusiveMaximum"))),
-            minimum: number("minimum").map(|bound| (bound, flag(schema, "exclusiveMinimum"))),
-            multiple_of: number("multipleOf"),
-            length: (count("minLength"), count("maxLength")),
-            items: (count("minItems"), count("maxItems")),
-            properties: (count("minProperties"), count("maxProperties")),
+            maximum: NumericBound::parse(schema, "maximum", "exclusiveMaximum"),
+            minimum: NumericBound::parse(schema, "minimum", "exclusiveMinimum"),
+            multiple_of: schema["multipleOf"].as_f64(),
+            length: CountBounds::parse(schema, "minLength", "maxLength"),
+            items: CountBounds::parse(schema, "minItems", "maxItems"),
+            properties: CountBounds::parse(schema, "minProperties", "maxProperties"),
             has_unique_items: flag(schema, "uniqueItems"),
-            pattern: (!pattern.is_empty()).then(|| SchemaPattern::new(pattern)),
-            enum_values: schema.get("enum").and_then(Value::as_array).cloned().unwrap_or_default(),
+            pattern: if pattern.is_empty() { None } else { Some(SchemaPattern::new(pattern)) },
+            enum_values: schema["enum"].as_array().cloned().unwrap_or_default(),
             required: strings(schema, "required"),
             all_of: parse_subschemas(schema, "allOf"),
             any_of: parse_subschemas(schema, "anyOf"),
             one_of: parse_subschemas(schema, "oneOf"),
-            not: schema.get("not").filter(|not| not.is_object()).map(StructuralSchema::parse),
+            not: parse_subschema(schema, "not"),
         })
     }
 }

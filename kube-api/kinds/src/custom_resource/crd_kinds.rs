@@ -1,5 +1,4 @@
 //! Builds the [`Kind`] for each version of a CRD.
-#![expect(missing_docs, reason = "internal")]
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -23,12 +22,20 @@ use crate::crd::{columns, ranges, rules};
 use crate::json_path::JsonPath;
 use crate::kinds::{CowStr, Kind, NoHooks, ScalePaths, Scope, SelectableField, StorageKey, Subresource};
 
+const VERBS: [&str; 8] = ["delete", "deletecollection", "get", "list", "patch", "create", "update", "watch"];
+const SUBRESOURCE_VERBS: [&str; 3] = ["get", "patch", "update"];
+
+/// The ID that identifies how stored objects are decoded, for a CRD with a converter. It does not
+/// depend on the schemas, because the watch cache holds such objects as they are stored.
+const CONVERTER_DECODER_ID: u64 = 1;
+
 /// A function that creates the converter for a CRD with a conversion webhook.
 pub type ConverterFactory = fn(&Value, &VersionSchemas) -> Option<Arc<dyn Converter>>;
 
 /// The kinds that a CRD defines, one per version.
 #[derive(Debug, Default)]
 pub struct CrdKinds {
+    /// The kinds of the served versions, by version priority.
     pub served: Vec<Arc<Kind>>,
     /// The kind of the storage version, whether or not it is served.
     pub storage: Option<Arc<Kind>>,
@@ -39,14 +46,15 @@ pub fn build_kinds(level: Level, crd: &Value, converter_factory: ConverterFactor
     let Some(stored) = storage_version(crd) else { return CrdKinds::default() };
     let stored_name = text(stored, "/name");
     let decoder = StoredCustomResourceDecoder::new(level, crd, stored, converter_factory);
+
     let mut kinds = CrdKinds::default();
     for version in versions(crd) {
-        let name = text(version, "/name");
         let is_served = is_true(version, "/served");
-        let is_stored = name == stored_name;
+        let is_stored = text(version, "/name") == stored_name;
         if !is_stored && !is_served {
             continue;
         }
+
         let kind = Arc::new(build_kind(crd, version, stored_name, &decoder));
         if is_stored {
             kinds.storage = Some(Arc::clone(&kind));
@@ -55,27 +63,33 @@ pub fn build_kinds(level: Level, crd: &Value, converter_factory: ConverterFactor
             kinds.served.push(kind);
         }
     }
+
     kinds.served.sort_by_key(|kind| version_priority(&kind.version));
     kinds
 }
 
+/// Returns the CRD fields that determine its kinds. The kinds need to be rebuilt only when this value changes.
+pub fn kinds_fingerprint(crd: &Value) -> Value {
+    json!([
+        crd.pointer("/metadata/uid"),
+        crd.pointer("/metadata/generation"),
+        crd.pointer("/status/acceptedNames"),
+        crd.pointer("/status/storedVersions"),
+        is_condition_true(crd, "Established"),
+        has_deletion_timestamp(crd),
+    ])
+}
+
 /// The schemas and converter with which a CRD's stored objects are decoded.
 struct StoredCustomResourceDecoder {
+    /// The schema of the storage version.
     schema: Arc<StructuralSchema>,
+    /// An ID that changes whenever stored objects have to be decoded again.
     id: u64,
     /// The schemas of all versions.
     schemas: Arc<VersionSchemas>,
     versions: Arc<CrdVersions>,
     converter: Option<Arc<dyn Converter>>,
-}
-
-/// The ID that identifies how stored objects are decoded, for a CRD with a converter. It does not
-/// depend on the schemas, because the watch cache holds such objects as they are stored.
-const CONVERTER_DECODER_ID: u64 = 1;
-
-/// Returns a version's `openAPIV3Schema` as JSON text.
-fn schema_json(version: &Value) -> String {
-    version.at("/schema/openAPIV3Schema").map_or_else(|| "{}".to_owned(), Value::to_string)
 }
 
 impl StoredCustomResourceDecoder {
@@ -85,16 +99,10 @@ impl StoredCustomResourceDecoder {
             .map(|version| (api_version(crd, version), Arc::new(parse_schema(level, version))))
             .collect();
         let converter = converter_factory(crd, &schemas).or_else(|| none_converter::for_crd(crd, &schemas));
-        let mut hasher = DefaultHasher::new();
-        schema_json(stored).hash(&mut hasher);
+
         Self {
             schema: schemas.get(&api_version(crd, stored)).cloned().unwrap_or_default(),
-            // Never use the decoder ID 0, which is reserved for kinds whose stored objects need no decoding.
-            id: if converter.is_some() {
-                CONVERTER_DECODER_ID
-            } else {
-                hasher.finish().max(CONVERTER_DECODER_ID + 1)
-            },
+            id: if converter.is_some() { CONVERTER_DECODER_ID } else { schema_decoder_id(stored) },
             schemas: Arc::new(schemas),
             versions: Arc::new(crd_versions(level, crd)),
             converter,
@@ -102,14 +110,31 @@ impl StoredCustomResourceDecoder {
     }
 }
 
+/// Returns the decoder ID of a CRD without a converter: a hash of the storage version's schema.
+fn schema_decoder_id(stored: &Value) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    schema_json(stored).hash(&mut hasher);
+
+    // Never use the decoder ID 0, which is reserved for kinds whose stored objects need no decoding.
+    hasher.finish().max(CONVERTER_DECODER_ID + 1)
+}
+
+/// Returns a version's `openAPIV3Schema` as JSON text.
+fn schema_json(version: &Value) -> String {
+    version.at("/schema/openAPIV3Schema").map_or_else(|| "{}".to_owned(), Value::to_string)
+}
+
 fn crd_versions(level: Level, crd: &Value) -> CrdVersions {
-    let describe = |version: &Value| {
-        let kind = text(crd, "/status/acceptedNames/kind");
-        let apply_schema = schema::structural(kind, &version["schema"]["openAPIV3Schema"]);
-        let replicas = version["subresources"]["scale"].is_object().then(|| scale_paths(version).spec);
-        (api_version(crd, version), CrdVersion { apply_schema, replicas })
-    };
-    CrdVersions { level, by_api_version: versions(crd).iter().map(describe).collect() }
+    let by_api_version =
+        versions(crd).iter().map(|version| (api_version(crd, version), crd_version(crd, version))).collect();
+    CrdVersions { level, by_api_version }
+}
+
+fn crd_version(crd: &Value, version: &Value) -> CrdVersion {
+    let kind = text(crd, "/status/acceptedNames/kind");
+    let apply_schema = schema::structural(kind, &version["schema"]["openAPIV3Schema"]);
+    let replicas = if has_subresource(version, "scale") { Some(scale_paths(version).spec) } else { None };
+    CrdVersion { apply_schema, replicas }
 }
 
 fn api_version(crd: &Value, version: &Value) -> String {
@@ -121,6 +146,7 @@ fn parse_schema(level: Level, version: &Value) -> StructuralSchema {
     if level < Level::V1_36 {
         return StructuralSchema::parse(schema);
     }
+
     let mut schema = schema.clone();
     ranges::apply_format_ranges(&mut schema);
     StructuralSchema::parse(&schema)
@@ -131,20 +157,19 @@ fn owned_text(crd: &Value, pointer: &str) -> CowStr {
 }
 
 fn owned_texts(crd: &Value, pointer: &str) -> Vec<CowStr> {
-    items(crd, pointer).iter().filter_map(|text| Some(text.as_str()?.to_owned().into())).collect()
+    items(crd, pointer).iter().filter_map(Value::as_str).map(|text| text.to_owned().into()).collect()
 }
 
 fn build_kind(crd: &Value, version: &Value, stored: &str, decoder: &StoredCustomResourceDecoder) -> Kind {
-    const VERBS: [&str; 8] =
-        ["delete", "deletecollection", "get", "list", "patch", "create", "update", "watch"];
     let group = owned_text(crd, "/spec/group");
     let name = owned_text(version, "/name");
     let kind = owned_text(crd, "/status/acceptedNames/kind");
     let plural = owned_text(crd, "/status/acceptedNames/plural");
     let is_namespaced = text(crd, "/spec/scope") == "Namespaced";
+
     Kind {
         schema: envelope_schema(&group, &name, &kind),
-        subresources: subresources(version, [&group, &name, &kind]),
+        subresources: subresources(crd, version),
         fields: items(version, "/selectableFields").iter().filter_map(selectable_field).collect(),
         storage: StorageKey {
             group: group.clone(),
@@ -155,7 +180,7 @@ fn build_kind(crd: &Value, version: &Value, stored: &str, decoder: &StoredCustom
         short_names: owned_texts(crd, "/status/acceptedNames/shortNames"),
         categories: owned_texts(crd, "/status/acceptedNames/categories"),
         scope: if is_namespaced { Scope::Namespaced } else { Scope::Cluster },
-        verbs: VERBS.into_iter().map(CowStr::Borrowed).collect(),
+        verbs: VERBS.map(CowStr::Borrowed).into(),
         is_virtual: false,
         generation: true,
         name_rule: NameRule::Dns1123Subdomain,
@@ -177,19 +202,23 @@ fn build_kind(crd: &Value, version: &Value, stored: &str, decoder: &StoredCustom
 fn build_rules(crd: &Value, version: &Value, decoder: &StoredCustomResourceDecoder) -> CustomResourceRules {
     let schema = decoder.schemas.get(&api_version(crd, version)).cloned().unwrap_or_default();
     let open_api_schema = version.at("/schema/openAPIV3Schema").unwrap_or(&Value::Null);
+
     CustomResourceRules {
         api_version: api_version(crd, version),
         versions: Arc::clone(&decoder.versions),
         schema,
         storage_schema: Arc::clone(&decoder.schema),
-        reading: decoder.id,
+        decoder_id: decoder.id,
         schemas: Arc::clone(&decoder.schemas),
         scale: scale_paths(version),
-        is_terminating: is_condition_true(crd, "Terminating")
-            || crd.at("/metadata/deletionTimestamp").is_some_and(|time| !time.is_null()),
+        is_terminating: is_condition_true(crd, "Terminating") || has_deletion_timestamp(crd),
         cel_rules: rules::compile_stored(open_api_schema),
         converter: decoder.converter.clone(),
     }
+}
+
+fn has_deletion_timestamp(crd: &Value) -> bool {
+    !crd["metadata"]["deletionTimestamp"].is_null()
 }
 
 fn to_json_pointer(path: &str) -> Option<CowStr> {
@@ -203,36 +232,48 @@ fn selectable_field(field: &Value) -> Option<SelectableField> {
 }
 
 fn scale_paths(version: &Value) -> ScalePaths {
-    let mut paths = ScalePaths::default();
-    if let Some(scale) = version.at("/subresources/scale").filter(|scale| scale.is_object()) {
-        let of = |key: &str| scale.get(key).and_then(Value::as_str).and_then(to_json_pointer);
-        paths.spec = of("specReplicasPath").unwrap_or_default();
-        paths.status = of("statusReplicasPath").unwrap_or_default();
-        paths.selector = Some(of("labelSelectorPath").unwrap_or_default());
+    if !has_subresource(version, "scale") {
+        return ScalePaths::default();
     }
-    paths
+
+    let scale = &version["subresources"]["scale"];
+    ScalePaths {
+        spec: scale_pointer(scale, "specReplicasPath"),
+        status: scale_pointer(scale, "statusReplicasPath"),
+        selector: Some(scale_pointer(scale, "labelSelectorPath")),
+    }
 }
 
-fn subresources(version: &Value, [group, name, kind]: [&CowStr; 3]) -> Vec<Subresource> {
-    let has = |part: &str| {
-        version.get("subresources").and_then(|parts| parts.get(part)).is_some_and(Value::is_object)
-    };
-    let verbs = || ["get", "patch", "update"].into_iter().map(CowStr::Borrowed).collect();
-    let scale = has("scale").then(|| Subresource {
-        name: "scale".into(),
-        verbs: verbs(),
-        group: "autoscaling".into(),
-        version: "v1".into(),
-        kind: "Scale".into(),
-    });
-    let status = has("status").then(|| Subresource {
-        name: "status".into(),
-        verbs: verbs(),
-        group: group.clone(),
-        version: name.clone(),
-        kind: kind.clone(),
-    });
-    status.into_iter().chain(scale).collect()
+/// Returns one of the `scale` subresource's paths as a JSON pointer; empty if it is unset or not a simple path.
+fn scale_pointer(scale: &Value, key: &str) -> CowStr {
+    scale[key].as_str().and_then(to_json_pointer).unwrap_or_default()
+}
+
+fn has_subresource(version: &Value, name: &str) -> bool {
+    version["subresources"][name].is_object()
+}
+
+fn subresources(crd: &Value, version: &Value) -> Vec<Subresource> {
+    let mut subresources = Vec::new();
+    if has_subresource(version, "status") {
+        subresources.push(Subresource {
+            name: "status".into(),
+            verbs: SUBRESOURCE_VERBS.map(CowStr::Borrowed).into(),
+            group: owned_text(crd, "/spec/group"),
+            version: owned_text(version, "/name"),
+            kind: owned_text(crd, "/status/acceptedNames/kind"),
+        });
+    }
+    if has_subresource(version, "scale") {
+        subresources.push(Subresource {
+            name: "scale".into(),
+            verbs: SUBRESOURCE_VERBS.map(CowStr::Borrowed).into(),
+            group: "autoscaling".into(),
+            version: "v1".into(),
+            kind: "Scale".into(),
+        });
+    }
+    subresources
 }
 
 /// Returns the warning for clients of a deprecated CRD version.
@@ -243,30 +284,40 @@ fn deprecation_warning(crd: &Value, version: &Value) -> Option<String> {
     if let Some(given) = version.get("deprecationWarning").and_then(Value::as_str) {
         return Some(given.to_owned());
     }
+
     let group = text(crd, "/spec/group");
     let kind = text(crd, "/spec/names/kind");
     let name = text(version, "/name");
-    let preferred = versions(crd).iter().filter(|v| is_true(v, "/served") && !is_true(v, "/deprecated"));
-    let preferred = preferred.map(|version| text(version, "/name")).min_by_key(|name| version_priority(name));
-    let preferred = preferred.filter(|preferred| version_priority(preferred) < version_priority(name));
-    let instead = preferred.map(|preferred| format!("; use {group}/{preferred} {kind}")).unwrap_or_default();
-    Some(format!("{group}/{name} {kind} is deprecated{instead}"))
+    let warning = format!("{group}/{name} {kind} is deprecated");
+
+    let preferred = versions(crd)
+        .iter()
+        .filter(|other| is_true(other, "/served") && !is_true(other, "/deprecated"))
+        .map(|other| text(other, "/name"))
+        .min_by_key(|name| version_priority(name));
+
+    // Never recommend an older or less stable version.
+    if let Some(preferred) = preferred
+        && version_priority(preferred) < version_priority(name)
+    {
+        return Some(format!("{warning}; use {group}/{preferred} {kind}"));
+    }
+    Some(warning)
 }
 
 /// Builds the schema of `apiVersion`, `kind` and `metadata`; the kind's rules handle all other fields. It has
 /// the name of the published schema, such as `com.example.v1.Widget`.
 fn envelope_schema(group: &str, version: &str, kind: &str) -> SchemaRef {
     let domain: Vec<&str> = group.split('.').rev().collect();
-    let property =
-        |name: &str, ty: Type| Property { name: name.to_owned(), required: false, schema: Schema::of(ty) };
     let metadata = schema::object_meta();
+
     SchemaRef::new(Definition {
         name: format!("{}.{version}.{kind}", domain.join(".")),
         kinds: vec![[group.to_owned(), version.to_owned(), kind.to_owned()]],
         properties: vec![
-            property("apiVersion", Type::String),
-            property("kind", Type::String),
-            property("metadata", metadata.map_or(Type::Any, Type::Struct)),
+            optional_property("apiVersion", Type::String),
+            optional_property("kind", Type::String),
+            optional_property("metadata", metadata.map_or(Type::Any, Type::Struct)),
         ],
         zeros: Vec::new(),
         scalar: None,
@@ -278,15 +329,6 @@ fn envelope_schema(group: &str, version: &str, kind: &str) -> SchemaRef {
     })
 }
 
-/// Returns the CRD fields that determine its kinds. The kinds need to be rebuilt only when this value changes.
-pub fn kinds_fingerprint(crd: &Value) -> Value {
-    let at = |pointer: &str| crd.pointer(pointer).cloned().unwrap_or_default();
-    json!([
-        at("/metadata/uid"),
-        at("/metadata/generation"),
-        at("/status/acceptedNames"),
-        at("/status/storedVersions"),
-        is_condition_true(crd, "Established"),
-        !at("/metadata/deletionTimestamp").is_null(),
-    ])
+fn optional_property(name: &str, ty: Type) -> Property {
+    Property { name: name.to_owned(), required: false, schema: Schema::of(ty) }
 }

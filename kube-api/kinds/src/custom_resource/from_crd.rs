@@ -88,24 +88,32 @@ impl Kind {
                 "a CRD with a conversion webhook has to be created through the API",
             ));
         }
+
+        // Kinds take their names from `status.acceptedNames`, which no controller fills in for this CRD.
         conditions::reconcile_status(&mut crd, &UsedCrdNames::default(), "");
         let kinds = crd_kinds::build_kinds(Level::default(), &crd, |_, _| None);
-        if !kinds.storage.is_some_and(|stored| kinds.served.iter().any(|kind| Arc::ptr_eq(kind, &stored))) {
+
+        let serves_storage_version =
+            kinds.storage.is_some_and(|stored| kinds.served.iter().any(|kind| Arc::ptr_eq(kind, &stored)));
+        if !serves_storage_version {
             return Err(Error::bad_request("the storage version of the CRD has to be served"));
         }
         Ok(kinds.served.into_iter().map(Arc::unwrap_or_clone).collect())
     }
 }
 
+/// Takes a CRD through the steps of a create request, apart from admission and storage.
 fn default_and_validate(mut crd: Value) -> Result<Value> {
     let kind = Kinds::builtin().find(GROUP, "v1", PLURAL).ok_or(Error::UnknownResource)?;
     kind.schema.check(&mut crd, &[], FieldValidation::Strict).map_err(Error::bad_request)?;
     kind.default(&mut crd);
     kind.prepare_create(&mut crd);
+
     let errors = kind.validate(&crd);
     if errors.is_empty() {
         return Ok(crd);
     }
+
     let group = GROUP.to_owned();
     let name = text(&crd, "/metadata/name").to_owned();
     Err(Error::Invalid { kind: kind.kind.to_string(), group, name, errors })

@@ -22,12 +22,16 @@ struct NoneConverter(VersionSchemas);
 /// Returns the converter if the CRD needs it.
 pub(super) fn for_crd(crd: &Value, schemas: &VersionSchemas) -> Option<Arc<dyn Converter>> {
     let storage = storage_version(crd)?;
-    let stored = items(crd, "/status/storedVersions");
-    let differs = |version: &Value| {
-        stored.contains(&version["name"])
-            && !eq_for_decoding(&version["schema"]["openAPIV3Schema"], &storage["schema"]["openAPIV3Schema"])
-    };
-    versions(crd).iter().any(differs).then(|| Arc::new(NoneConverter(schemas.clone())) as _)
+    let storage_schema = &storage["schema"]["openAPIV3Schema"];
+    let stored_names = items(crd, "/status/storedVersions");
+
+    for version in versions(crd) {
+        let schema = &version["schema"]["openAPIV3Schema"];
+        if stored_names.contains(&version["name"]) && !eq_for_decoding(schema, storage_schema) {
+            return Some(Arc::new(NoneConverter(schemas.clone())));
+        }
+    }
+    None
 }
 
 #[async_trait]

@@ -24,7 +24,7 @@ pub(super) struct CustomResourceRules {
     /// The schema of the storage version.
     pub(super) storage_schema: Arc<StructuralSchema>,
     /// An ID that changes when the decoding of stored objects does, such as a hash of the storage schema.
-    pub(super) reading: u64,
+    pub(super) decoder_id: u64,
     /// The schemas of all versions.
     pub(super) schemas: Arc<VersionSchemas>,
     pub(super) api_version: String,
@@ -145,7 +145,7 @@ impl KindRules for CustomResourceRules {
     }
 
     fn reading(&self) -> u64 {
-        self.reading
+        self.decoder_id
     }
 
     fn converter(&self, custom: Option<Arc<dyn Converter>>) -> Option<Arc<dyn Converter>> {
@@ -188,22 +188,24 @@ impl CustomResourceRules {
 
     /// Validates the replica counts that the `scale` subresource exposes.
     fn validate_scale(&self, object: &Value) -> Vec<FieldError> {
-        let pointers = [&self.scale.spec, &self.scale.status];
-        let numbers = pointers.into_iter().filter_map(|pointer| Some((pointer, object.pointer(pointer)?)));
-        let to_error = |(pointer, value): (&std::borrow::Cow<'static, str>, &Value)| {
-            let path = pointer.replace('/', ".");
-            match value.as_i64() {
-                Some(number) if number < 0 => {
-                    Some(FieldError::invalid(path, number, "should be a non-negative integer"))
-                }
-                Some(number) if number > i64::from(i32::MAX) => {
-                    let detail = format!("should be less than or equal to {}", i32::MAX);
-                    Some(FieldError::invalid(path, number, detail))
-                }
-                _ => None,
-            }
-        };
-        if self.scale == ScalePaths::default() { Vec::new() } else { numbers.filter_map(to_error).collect() }
+        // A version has the default paths only if it lacks the subresource.
+        if self.scale == ScalePaths::default() {
+            return Vec::new();
+        }
+
+        let mut errors = Vec::new();
+        for pointer in [&self.scale.spec, &self.scale.status] {
+            let Some(replicas) = object.pointer(pointer).and_then(Value::as_i64) else { continue };
+            let detail = if replicas < 0 {
+                "should be a non-negative integer".to_owned()
+            } else if replicas > i64::from(i32::MAX) {
+                format!("should be less than or equal to {}", i32::MAX)
+            } else {
+                continue;
+            };
+            errors.push(FieldError::invalid(pointer.replace('/', "."), replicas, detail));
+        }
+        errors
     }
 }
 
@@ -224,13 +226,18 @@ fn ratcheted_errors(
 /// Warns of unqualified finalizers other than the `existing` ones.
 fn finalizer_warnings(object: &Value, existing: &[&str]) -> Vec<String> {
     const STANDARD: [&str; 3] = ["foregroundDeletion", "kubernetes", "orphan"];
-    let finalizers = meta_list(object, "finalizers").into_iter().filter(|name| !existing.contains(name));
-    let unqualified = finalizers.filter(|name| !name.contains('/') && !STANDARD.contains(name));
-    let warnings = unqualified.map(|name| {
-        let path = if name.contains('.') { " including a path (/)" } else { "" };
-        format!(
-            "metadata.finalizers: {name:?}: prefer a domain-qualified finalizer name{path} to avoid accidental conflicts with other finalizer writers"
-        )
-    });
-    warnings.collect()
+
+    let mut warnings = Vec::new();
+    for name in meta_list(object, "finalizers") {
+        if existing.contains(&name) || name.contains('/') || STANDARD.contains(&name) {
+            continue;
+        }
+
+        let hint = if name.contains('.') { " including a path (/)" } else { "" };
+        warnings.push(format!(
+            "metadata.finalizers: {name:?}: prefer a domain-qualified finalizer name{hint} to avoid accidental \
+             conflicts with other finalizer writers"
+        ));
+    }
+    warnings
 }

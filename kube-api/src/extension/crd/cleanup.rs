@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use kube_api_http::request::{DeleteOptions, ListOptions, QueryParams, WriteOptions};
 use kube_api_kinds::apply::LiveObject;
-use kube_api_kinds::crd::{CLEANUP_FINALIZER, conditions};
+use kube_api_kinds::crd::CLEANUP_FINALIZER;
+use kube_api_kinds::crd::conditions::{self, ConditionState};
 use kube_api_kinds::custom_resource::crd_kinds::CrdKinds;
 use kube_api_kinds::kinds::{Kind, NoRules, ResourceOrSubresource};
 use kube_api_schema::error::{Error, Result};
@@ -104,7 +105,11 @@ async fn delete_instances(
         return finish_cleanup(
             registry,
             crd,
-            ["False", "NeverEstablished", "resource was never established"],
+            ConditionState {
+                status: "False",
+                reason: "NeverEstablished",
+                message: "resource was never established",
+            },
         )
         .await;
     };
@@ -115,14 +120,19 @@ async fn delete_instances(
     let page = registry.list(&all, &everything).await?;
     registry.delete_collection(&all, &page, &options, None).await?;
     if registry.list(&all, &everything).await?.entries.is_empty() {
-        return finish_cleanup(
-            registry,
-            crd,
-            ["False", "InstanceDeletionCompleted", "removed all instances"],
-        )
-        .await;
+        let completed = ConditionState {
+            status: "False",
+            reason: "InstanceDeletionCompleted",
+            message: "removed all instances",
+        };
+        return finish_cleanup(registry, crd, completed).await;
     }
-    let ongoing = ["True", "InstanceDeletionInProgress", "CustomResource deletion is in progress"];
+
+    let ongoing = ConditionState {
+        status: "True",
+        reason: "InstanceDeletionInProgress",
+        message: "CustomResource deletion is in progress",
+    };
     update_crd(registry, crd, |crd| {
         conditions::set_condition(crd, "Terminating", ongoing, &registry.config.clock.rfc3339());
     })
@@ -131,7 +141,11 @@ async fn delete_instances(
 }
 
 /// Records the outcome in the `Terminating` condition and removes the cleanup finalizer.
-async fn finish_cleanup(registry: &Registry, crd: &ResourceRequestContext, state: [&str; 3]) -> Result<bool> {
+async fn finish_cleanup(
+    registry: &Registry,
+    crd: &ResourceRequestContext,
+    state: ConditionState<'_>,
+) -> Result<bool> {
     let now = registry.config.clock.rfc3339();
     update_crd(registry, crd, |crd| {
         conditions::set_condition(crd, "Terminating", state, &now);

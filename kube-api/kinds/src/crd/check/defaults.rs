@@ -3,7 +3,7 @@
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::schema::{has_keyword, subschemas};
+use super::schema::{SchemaStep, has_keyword, subschemas};
 use crate::crd::pruning::{META_FIELDS, prune};
 use crate::crd::structural_schema::StructuralSchema;
 use crate::crd::values;
@@ -13,14 +13,18 @@ use crate::crd::values;
 pub(super) fn validate(schema: &Value, path: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     for (step, child) in subschemas(schema) {
-        let name = step.strip_circumfix(".properties[", ']');
-        let is_value = name.is_some() || step == ".items";
-        if !is_value || name.is_some_and(|name| META_FIELDS.contains(&name)) {
+        let is_validated = match step {
+            SchemaStep::Property(name) => !META_FIELDS.contains(&name),
+            SchemaStep::Keyword(keyword) => keyword == "items",
+            SchemaStep::Alternative { .. } => false,
+        };
+        if !is_validated {
             continue;
         }
+
         let path = format!("{path}{step}");
-        if let Some(default) = child.get("default").filter(|_| has_keyword(child, "default")) {
-            errors.extend(validate_default(child, default, &format!("{path}.default")));
+        if has_keyword(child, "default") {
+            errors.extend(validate_default(child, &child["default"], &format!("{path}.default")));
         }
         errors.extend(validate(child, &path));
     }
@@ -29,8 +33,8 @@ pub(super) fn validate(schema: &Value, path: &str) -> Vec<FieldError> {
 
 fn validate_default(schema: &Value, default: &Value, path: &str) -> Vec<FieldError> {
     let node = StructuralSchema::parse(schema);
-    let mut pruned = default.clone();
-    if !prune(&node, &mut pruned).is_empty() {
+    let unknown_fields = prune(&node, &mut default.clone());
+    if !unknown_fields.is_empty() {
         return vec![FieldError::invalid(path, default.clone(), "must not have unknown fields")];
     }
     values::validate(&node, default, path)

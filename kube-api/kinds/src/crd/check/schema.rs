@@ -1,5 +1,7 @@
 //! Validates a CRD version's OpenAPI schema: unsupported keywords, and invalid combinations of keywords.
 
+use std::fmt;
+
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
 use serde_json::Value;
@@ -10,55 +12,19 @@ use crate::crd::pruning::META_FIELDS;
 use crate::crd::structural_schema::TYPES;
 use crate::rules::{self, RuleOrigin};
 
+const LIST_TYPE: &str = "x-kubernetes-list-type";
+const MAP_TYPE: &str = "x-kubernetes-map-type";
+
 /// The keywords that count as set even if their value is empty.
-const SET_WHEN_EMPTY: [&str; 7] = [
-    "$ref",
-    "additionalItems",
-    "default",
-    "example",
-    "externalDocs",
-    "x-kubernetes-list-type",
-    "x-kubernetes-map-type",
-];
+const SET_WHEN_EMPTY: [&str; 7] =
+    ["$ref", "additionalItems", "default", "example", "externalDocs", LIST_TYPE, MAP_TYPE];
 
-/// Whether a schema sets `keyword`. An empty value counts as unset, except for [`SET_WHEN_EMPTY`].
-pub(super) fn has_keyword(schema: &Value, keyword: &str) -> bool {
-    schema.get(keyword).is_some_and(|value| match value {
-        Value::Null => false,
-        _ if SET_WHEN_EMPTY.contains(&keyword) => true,
-        Value::Bool(is) => *is,
-        Value::String(text) => !text.is_empty(),
-        Value::Array(items) => !items.is_empty(),
-        Value::Object(map) => !map.is_empty() || matches!(keyword, "items" | "not" | "additionalProperties"),
-        _ => true,
-    })
-}
-
-/// Returns a schema's direct subschemas, each with its field path suffix.
-pub(super) fn subschemas(schema: &Value) -> Vec<(String, &Value)> {
-    let mut found = Vec::new();
-    for keyword in ["additionalProperties", "items", "not"] {
-        found.extend(
-            schema.get(keyword).filter(|s| s.is_object()).map(|schema| (format!(".{keyword}"), schema)),
-        );
-    }
-    let properties = schema.get("properties").and_then(Value::as_object).into_iter().flatten();
-    found.extend(properties.map(|(name, schema)| (format!(".properties[{name}]"), schema)));
-    for keyword in ["allOf", "oneOf", "anyOf"] {
-        let schemas = items(schema, &format!("/{keyword}")).iter().enumerate();
-        found.extend(schemas.map(|(at, schema)| (format!(".{keyword}[{at}]"), schema)));
-    }
-    found
-}
-
-/// Calls `visit` on a schema and all its subschemas.
-pub(super) fn visit_schemas(schema: &Value, visit: &mut dyn FnMut(&Value)) {
-    visit(schema);
-    subschemas(schema).into_iter().for_each(|(_, schema)| visit_schemas(schema, visit));
-}
+/// The keywords of JSON Schema that a CRD may not use.
+const UNSUPPORTED_KEYWORDS: [&str; 7] =
+    ["id", "$schema", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref"];
 
 /// The keywords allowed at the root of a schema if the `status` subresource is enabled.
-const ALLOWED_AT_ROOT_WITH_STATUS: [&str; 21] = [
+const ALLOWED_AT_ROOT_WITH_STATUS: [&str; 22] = [
     "description",
     "type",
     "format",
@@ -80,47 +46,123 @@ const ALLOWED_AT_ROOT_WITH_STATUS: [&str; 21] = [
     "externalDocs",
     "example",
     "x-kubernetes-preserve-unknown-fields",
+    "x-kubernetes-validations",
 ];
 
 /// Validates the root schema of a CRD version.
 pub(super) fn validate_root(schema: &Value, path: &str, has_status: bool) -> Vec<FieldError> {
     let mut errors = Vec::new();
     if has_status {
-        errors.extend(validate_root_with_status(schema, path));
+        validate_root_with_status(schema, path, &mut errors);
     }
     if is_true(schema, "/nullable") {
         errors.push(FieldError::forbidden(format!("{path}.nullable"), "nullable cannot be true at the root"));
     }
-    let found = structural::validate(schema, path);
-    let is_structural = found.is_empty();
-    errors.extend(found);
-    if is_structural {
+
+    // Defaults are validated by pruning them, which needs a structural schema.
+    let structural_errors = structural::validate(schema, path);
+    if structural_errors.is_empty() {
         errors.extend(defaults::validate(schema, path));
+    } else {
+        errors.extend(structural_errors);
     }
+
     validate_recursively(schema, path, SchemaPosition::default(), &mut errors);
+
+    // CEL rules are type-checked against the schema, so they are compiled only if that is valid.
     if errors.is_empty() {
-        errors.extend(rules::compile(schema, path, RuleOrigin::New).1);
+        let (_, rule_errors) = rules::compile(schema, path, RuleOrigin::New);
+        errors.extend(rule_errors);
     }
     errors
 }
 
+/// Whether a schema sets `keyword`. An empty value counts as unset, except for [`SET_WHEN_EMPTY`].
+pub(super) fn has_keyword(schema: &Value, keyword: &str) -> bool {
+    match &schema[keyword] {
+        Value::Null => false,
+        _ if SET_WHEN_EMPTY.contains(&keyword) => true,
+        Value::Bool(flag) => *flag,
+        Value::String(text) => !text.is_empty(),
+        Value::Array(items) => !items.is_empty(),
+        Value::Object(map) => !map.is_empty() || matches!(keyword, "items" | "not" | "additionalProperties"),
+        Value::Number(_) => true,
+    }
+}
+
+/// The step from a schema to one of its subschemas. It is displayed as the suffix of a field path.
+#[derive(Clone, Copy)]
+pub(super) enum SchemaStep<'s> {
+    /// `additionalProperties`, `items` or `not`.
+    Keyword(&'static str),
+    /// An entry of `properties`.
+    Property(&'s str),
+    /// An item of `allOf`, `oneOf` or `anyOf`.
+    Alternative { junctor: &'static str, index: usize },
+}
+
+impl fmt::Display for SchemaStep<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Keyword(keyword) => write!(f, ".{keyword}"),
+            Self::Property(name) => write!(f, ".properties[{name}]"),
+            Self::Alternative { junctor, index } => write!(f, ".{junctor}[{index}]"),
+        }
+    }
+}
+
+/// Returns a schema's direct subschemas.
+pub(super) fn subschemas(schema: &Value) -> Vec<(SchemaStep<'_>, &Value)> {
+    let mut found = Vec::new();
+    for keyword in ["additionalProperties", "items", "not"] {
+        let subschema = &schema[keyword];
+        if subschema.is_object() {
+            found.push((SchemaStep::Keyword(keyword), subschema));
+        }
+    }
+
+    if let Value::Object(properties) = &schema["properties"] {
+        for (name, property) in properties {
+            found.push((SchemaStep::Property(name), property));
+        }
+    }
+
+    for junctor in ["allOf", "oneOf", "anyOf"] {
+        for (index, alternative) in items(schema, &format!("/{junctor}")).iter().enumerate() {
+            found.push((SchemaStep::Alternative { junctor, index }, alternative));
+        }
+    }
+    found
+}
+
+/// Calls `visit` on a schema and all its subschemas.
+pub(super) fn visit_schemas(schema: &Value, visit: &mut dyn FnMut(&Value)) {
+    visit(schema);
+    for (_, subschema) in subschemas(schema) {
+        visit_schemas(subschema, visit);
+    }
+}
+
 /// Validates that the root schema allows `status` to be validated on its own, as the `status` subresource requires.
-fn validate_root_with_status(schema: &Value, path: &str) -> Option<FieldError> {
+fn validate_root_with_status(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
     let ty = text(schema, "/type");
     if has_keyword(schema, "type") && ty != "object" {
         let detail = r#"only "object" is allowed as the type at the root of the schema if the status subresource is enabled"#;
-        return Some(FieldError::invalid(format!("{path}.type"), ty, detail));
+        errors.push(FieldError::invalid(format!("{path}.type"), ty, detail));
+        return;
     }
-    let is_allowed = |keyword: &&String| {
-        ALLOWED_AT_ROOT_WITH_STATUS.contains(&keyword.as_str()) || *keyword == "x-kubernetes-validations"
-    };
-    schema
-        .as_object()?
-        .keys()
-        .filter(|keyword| has_keyword(schema, keyword))
-        .find(|keyword| !is_allowed(keyword))?;
-    let detail = "only [Description Type Format Title Maximum ExclusiveMaximum Minimum ExclusiveMinimum MaxLength MinLength Pattern MaxItems MinItems UniqueItems MultipleOf Required Items Properties ExternalDocs Example XPreserveUnknownFields XValidations] fields are allowed at the root of the schema if the status subresource is enabled";
-    Some(FieldError::invalid(path, schema.clone(), detail))
+
+    let Value::Object(keywords) = schema else { return };
+    let has_forbidden_keyword = keywords.keys().any(|keyword| {
+        has_keyword(schema, keyword) && !ALLOWED_AT_ROOT_WITH_STATUS.contains(&keyword.as_str())
+    });
+    if has_forbidden_keyword {
+        let detail = "only [Description Type Format Title Maximum ExclusiveMaximum Minimum ExclusiveMinimum \
+                      MaxLength MinLength Pattern MaxItems MinItems UniqueItems MultipleOf Required Items Properties \
+                      ExternalDocs Example XPreserveUnknownFields XValidations] fields are allowed at the root of \
+                      the schema if the status subresource is enabled";
+        errors.push(FieldError::invalid(path, schema.clone(), detail));
+    }
 }
 
 /// The position of a subschema within the root schema.
@@ -129,113 +171,145 @@ struct SchemaPosition {
     depth: usize,
     /// Whether the subschema is under a resource's `apiVersion`, `kind` or `metadata`.
     is_meta: bool,
-    /// The reason why defaults are forbidden here; empty if they are allowed.
-    no_defaults_reason: &'static str,
+    /// If defaults are forbidden here, the place as the error message names it.
+    forbids_defaults: Option<&'static str>,
 }
 
-fn validate_recursively(schema: &Value, path: &str, context: SchemaPosition, errors: &mut Vec<FieldError>) {
-    validate_supported_keywords(schema, path, context, errors);
+impl SchemaPosition {
+    /// Returns the position of a subschema of `schema`, which is at this position.
+    fn descend(self, schema: &Value, step: SchemaStep<'_>) -> Self {
+        let is_root = self.depth == 0;
+        let is_resource = is_root || schema["x-kubernetes-embedded-resource"] == true;
+
+        let mut next = Self { depth: self.depth + 1, ..self };
+        match step {
+            SchemaStep::Keyword("additionalProperties") if self.is_meta => {
+                next.forbids_defaults = Some("inside additionalProperties applying to object metadata");
+            }
+            SchemaStep::Property(name) if is_resource && META_FIELDS.contains(&name) => {
+                next.is_meta = true;
+                if is_root {
+                    next.forbids_defaults = Some(match name {
+                        "apiVersion" => "in top-level apiVersion",
+                        "kind" => "in top-level kind",
+                        _ => "in top-level metadata",
+                    });
+                }
+            }
+            _ => {}
+        }
+        next
+    }
+}
+
+fn validate_recursively(schema: &Value, path: &str, position: SchemaPosition, errors: &mut Vec<FieldError>) {
+    validate_supported_keywords(schema, path, position, errors);
+
     if is_true(schema, "/uniqueItems") {
         let detail = "uniqueItems cannot be set to true since the runtime complexity becomes quadratic";
         errors.push(FieldError::forbidden(format!("{path}.uniqueItems"), detail));
     }
-    let additional = schema.get("additionalProperties").filter(|value| !value.is_null());
-    if has_keyword(schema, "properties") && additional.is_some_and(|value| *value != true) {
+
+    let restricts_additional = !matches!(schema["additionalProperties"], Value::Null | Value::Bool(true));
+    if has_keyword(schema, "properties") && restricts_additional {
         let detail = "additionalProperties and properties are mutual exclusive";
         errors.push(FieldError::forbidden(format!("{path}.additionalProperties"), detail));
     }
-    validate_list_and_map_types(schema, path, errors);
-    let is_object = context.depth == 0 || is_true(schema, "/x-kubernetes-embedded-resource");
-    for (step, child) in subschemas(schema) {
-        let mut next = SchemaPosition { depth: context.depth + 1, ..context };
-        let name = step.strip_circumfix(".properties[", ']');
-        if step == ".additionalProperties" && context.is_meta {
-            next.no_defaults_reason = " inside additionalProperties applying to object metadata";
-        }
-        if let Some(at) =
-            name.filter(|_| is_object).and_then(|name| META_FIELDS.iter().position(|meta| *meta == name))
-        {
-            next.is_meta = true;
-            if context.depth == 0 {
-                next.no_defaults_reason =
-                    [" in top-level apiVersion", " in top-level kind", " in top-level metadata"][at];
-            }
-        }
-        validate_recursively(child, &format!("{path}{step}"), next, errors);
+
+    validate_topology(schema, path, MAP_TYPE, "object", &["atomic", "granular"], errors);
+    validate_topology(schema, path, LIST_TYPE, "array", &["atomic", "set", "map"], errors);
+    validate_list_items(schema, path, errors);
+
+    for (step, subschema) in subschemas(schema) {
+        validate_recursively(subschema, &format!("{path}{step}"), position.descend(schema, step), errors);
     }
 }
 
 fn validate_supported_keywords(
     schema: &Value,
     path: &str,
-    context: SchemaPosition,
+    position: SchemaPosition,
     errors: &mut Vec<FieldError>,
 ) {
     let ty = text(schema, "/type");
     if !ty.is_empty() && !TYPES.contains(&ty) {
         errors.push(FieldError::not_supported(format!("{path}.type"), ty, &TYPES));
     }
-    let mut forbid = |keyword: &str, detail: String| {
-        errors.push(FieldError::forbidden(format!("{path}.{keyword}"), detail))
-    };
-    if has_keyword(schema, "default") && !context.no_defaults_reason.is_empty() {
-        forbid("default", format!("must not be set{}", context.no_defaults_reason));
-    }
-    for keyword in
-        ["id", "$schema", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref"]
+
+    if has_keyword(schema, "default")
+        && let Some(place) = position.forbids_defaults
     {
+        errors.push(FieldError::forbidden(format!("{path}.default"), format!("must not be set {place}")));
+    }
+
+    for keyword in UNSUPPORTED_KEYWORDS {
         if has_keyword(schema, keyword) {
-            forbid(keyword, format!("{keyword} is not supported"));
+            errors.push(FieldError::forbidden(
+                format!("{path}.{keyword}"),
+                format!("{keyword} is not supported"),
+            ));
         }
     }
+
     if ty == "null" {
-        forbid("type", "type cannot be set to null, use nullable as an alternative".to_owned());
+        let detail = "type cannot be set to null, use nullable as an alternative";
+        errors.push(FieldError::forbidden(format!("{path}.type"), detail));
     }
-    if schema.get("items").is_some_and(Value::is_array) {
-        forbid("items", "items must be a schema object and not an array".to_owned());
+    if schema["items"].is_array() {
+        let detail = "items must be a schema object and not an array";
+        errors.push(FieldError::forbidden(format!("{path}.items"), detail));
     }
-    if context.is_meta && is_true(schema, "/x-kubernetes-embedded-resource") {
-        forbid("x-kubernetes-embedded-resource", "must not be used inside of resource meta".to_owned());
+
+    if position.is_meta && is_true(schema, "/x-kubernetes-embedded-resource") {
+        let detail = "must not be used inside of resource meta";
+        errors.push(FieldError::forbidden(format!("{path}.x-kubernetes-embedded-resource"), detail));
     }
-    if schema.get("x-kubernetes-preserve-unknown-fields") == Some(&Value::Bool(false)) {
+    if schema["x-kubernetes-preserve-unknown-fields"] == false {
         let field_path = format!("{path}.x-kubernetes-preserve-unknown-fields");
         errors.push(FieldError::invalid(field_path, false, "must be true or undefined"));
     }
 }
 
-/// Validates `x-kubernetes-list-type` and `x-kubernetes-map-type`.
-fn validate_list_and_map_types(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
-    const LIST: &str = "x-kubernetes-list-type";
-    const MAP: &str = "x-kubernetes-map-type";
-    let ty = text(schema, "/type");
-    for (keyword, required_type, allowed) in
-        [(MAP, "object", &["atomic", "granular"][..]), (LIST, "array", &["atomic", "set", "map"][..])]
-    {
-        let given = text(schema, &format!("/{keyword}"));
-        if !has_keyword(schema, keyword) {
-            continue;
-        }
-        let field_path = format!("{path}.type");
-        let detail = format!("must be {required_type} if {keyword} is specified");
-        if ty.is_empty() {
-            errors.push(FieldError::required(field_path, detail));
-        } else if ty != required_type {
-            errors.push(FieldError::invalid(field_path, ty, detail));
-        }
-        if !allowed.contains(&given) {
-            errors.push(FieldError::not_supported(format!("{path}.{keyword}"), given, allowed));
-        }
+/// Validates `x-kubernetes-list-type` or `x-kubernetes-map-type`, each of which applies to one type only.
+fn validate_topology(
+    schema: &Value,
+    path: &str,
+    keyword: &str,
+    required_type: &str,
+    allowed: &[&str],
+    errors: &mut Vec<FieldError>,
+) {
+    if !has_keyword(schema, keyword) {
+        return;
     }
-    let list = text(schema, "/x-kubernetes-list-type");
+
+    let ty = text(schema, "/type");
+    let detail = format!("must be {required_type} if {keyword} is specified");
+    if ty.is_empty() {
+        errors.push(FieldError::required(format!("{path}.type"), detail));
+    } else if ty != required_type {
+        errors.push(FieldError::invalid(format!("{path}.type"), ty, detail));
+    }
+
+    let given = schema[keyword].as_str().unwrap_or_default();
+    if !allowed.contains(&given) {
+        errors.push(FieldError::not_supported(format!("{path}.{keyword}"), given, allowed));
+    }
+}
+
+/// Validates that the items and the keys of a list suit its `x-kubernetes-list-type`.
+fn validate_list_items(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
+    let list_type = schema[LIST_TYPE].as_str().unwrap_or_default();
     let keys = items(schema, "/x-kubernetes-list-map-keys");
-    if !keys.is_empty() && list != "map" {
+    if !keys.is_empty() && list_type != "map" {
         let detail = "must be map if x-kubernetes-list-map-keys is non-empty";
-        errors.push(match list {
-            "" => FieldError::required(format!("{path}.{LIST}"), detail),
-            other => FieldError::invalid(format!("{path}.{LIST}"), other, detail),
+        errors.push(match list_type {
+            "" => FieldError::required(format!("{path}.{LIST_TYPE}"), detail),
+            other => FieldError::invalid(format!("{path}.{LIST_TYPE}"), other, detail),
         });
     }
-    match (list, schema.get("items")) {
+
+    match (list_type, schema.get("items")) {
         ("set", Some(item)) => validate_set_items(item, path, errors),
         ("map", Some(item)) => validate_map_list_items(item, keys, path, errors),
         ("map", None) => {
@@ -244,62 +318,67 @@ fn validate_list_and_map_types(schema: &Value, path: &str, errors: &mut Vec<Fiel
         }
         _ => {}
     }
-    let nullable = schema.get("items").is_some_and(|item| is_true(item, "/nullable"));
-    if nullable && matches!(list, "set" | "map") {
-        let detail = format!("cannot be nullable when x-kubernetes-list-type is {list}");
+
+    if is_true(schema, "/items/nullable") && matches!(list_type, "set" | "map") {
+        let detail = format!("cannot be nullable when x-kubernetes-list-type is {list_type}");
         errors.push(FieldError::forbidden(format!("{path}.items.nullable"), detail));
     }
 }
 
 /// Validates that the items of a `set` list are scalar or atomic.
 fn validate_set_items(item: &Value, path: &str, errors: &mut Vec<FieldError>) {
-    let list = text(item, "/x-kubernetes-list-type");
-    let map = text(item, "/x-kubernetes-map-type");
+    let list_type = item[LIST_TYPE].as_str().unwrap_or_default();
     let keyword = match text(item, "/type") {
-        "array" if !matches!(list, "" | "atomic") => "x-kubernetes-list-type",
-        "object" if map != "atomic" => "x-kubernetes-map-type",
+        // Lists are atomic by default, and objects are not.
+        "array" if !matches!(list_type, "" | "atomic") => LIST_TYPE,
+        "object" if item[MAP_TYPE] != "atomic" => MAP_TYPE,
         _ => return,
     };
-    let given = item.get("x-kubernetes-list-type").cloned().unwrap_or_default();
+
     let detail = "must be atomic as item of a list with x-kubernetes-list-type=set";
-    errors.push(FieldError::invalid(format!("{path}.items.{keyword}"), given, detail));
+    errors.push(FieldError::invalid(format!("{path}.items.{keyword}"), item[LIST_TYPE].clone(), detail));
 }
 
+/// Validates that the keys of a `map` list are scalar fields that every item has.
 fn validate_map_list_items(item: &Value, keys: &[Value], path: &str, errors: &mut Vec<FieldError>) {
-    let field_path = format!("{path}.x-kubernetes-list-map-keys");
+    let keys_path = format!("{path}.x-kubernetes-list-map-keys");
     if keys.is_empty() {
         let detail = "must not be empty if x-kubernetes-list-type is map";
-        errors.push(FieldError::required(field_path.as_str(), detail));
+        errors.push(FieldError::required(keys_path.as_str(), detail));
     }
+
     let ty = text(item, "/type");
     if ty != "object" {
         let detail = "must be object if parent array's x-kubernetes-list-type is map";
         errors.push(FieldError::invalid(format!("{path}.items.type"), ty, detail));
         return;
     }
+
     for (at, key) in keys.iter().enumerate() {
-        let name = key.as_str().unwrap_or_default();
         if keys[..at].contains(key) {
             let detail = "must not contain duplicate entries";
-            errors.push(FieldError::invalid(field_path.as_str(), Value::Array(keys.to_vec()), detail));
+            errors.push(FieldError::invalid(keys_path.as_str(), Value::Array(keys.to_vec()), detail));
         }
-        let Some(property) = item.get("properties").and_then(|properties| properties.get(name)) else {
+
+        let name = key.as_str().unwrap_or_default();
+        let Some(property) = item["properties"].get(name) else {
             let detail = "entries must all be names of item properties";
-            errors.push(FieldError::invalid(field_path.as_str(), Value::Array(keys.to_vec()), detail));
+            errors.push(FieldError::invalid(keys_path.as_str(), Value::Array(keys.to_vec()), detail));
             continue;
         };
-        let field_path = format!("{path}.items.properties[{name}]");
+
+        let property_path = format!("{path}.items.properties[{name}]");
         if matches!(text(property, "/type"), "array" | "object") {
             let detail = "must be a scalar type if parent array's x-kubernetes-list-type is map";
-            errors.push(FieldError::invalid(format!("{field_path}.type"), ty, detail));
+            errors.push(FieldError::invalid(format!("{property_path}.type"), ty, detail));
         }
         if !items(item, "/required").contains(key) && !has_keyword(property, "default") {
             let detail = "this property is in x-kubernetes-list-map-keys, so it must have a default or be a required property";
-            errors.push(FieldError::required(format!("{field_path}.default"), detail));
+            errors.push(FieldError::required(format!("{property_path}.default"), detail));
         }
         if is_true(property, "/nullable") {
             let detail = "this property is in x-kubernetes-list-map-keys, so it cannot be nullable";
-            errors.push(FieldError::forbidden(format!("{field_path}.nullable"), detail));
+            errors.push(FieldError::forbidden(format!("{property_path}.nullable"), detail));
         }
     }
 }

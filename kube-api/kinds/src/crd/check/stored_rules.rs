@@ -13,39 +13,61 @@ const RULES: &str = "x-kubernetes-validations";
 
 /// Whether `new` is valid if the rules that it shares with `old` only have to compile as stored ones.
 pub(crate) fn is_valid_with_stored_rules(new: &Value, old: &Value) -> bool {
-    let compiles = |schema, origin| rules::compile(schema, "", origin).1.is_empty();
-
+    // Only the rules of a schema that would be refused as a new one need the exemption.
     let mut stored = HashSet::new();
     for schema in schemas(old).filter(|schema| !compiles(schema, RuleOrigin::New)) {
         visit_schemas(schema, &mut |schema| {
-            stored.extend(items(schema, &format!("/{RULES}")).iter().map(expressions))
+            stored.extend(items(schema, &format!("/{RULES}")).iter().map(RuleExpressions::of))
         });
     }
     if stored.is_empty() {
         return false;
     }
 
+    // The stored rules must still compile, since the update may change the types that they refer to.
     let mut rest = new.clone();
     remove_rules(&mut rest, &stored);
     super::validate(&rest).is_empty() && schemas(new).all(|schema| compiles(schema, RuleOrigin::Stored))
+}
+
+/// The CEL expressions of a validation rule, which identify it across updates.
+#[derive(PartialEq, Eq, Hash)]
+struct RuleExpressions {
+    rule: String,
+    message: String,
+}
+
+impl RuleExpressions {
+    fn of(rule: &Value) -> Self {
+        Self { rule: text(rule, "/rule").to_owned(), message: text(rule, "/messageExpression").to_owned() }
+    }
 }
 
 fn schemas(crd: &Value) -> impl Iterator<Item = &Value> {
     versions(crd).iter().filter_map(|version| version.pointer("/schema/openAPIV3Schema"))
 }
 
-fn expressions(rule: &Value) -> [String; 2] {
-    ["/rule", "/messageExpression"].map(|field| text(rule, field).to_owned())
+fn compiles(schema: &Value, origin: RuleOrigin) -> bool {
+    let (_, errors) = rules::compile(schema, "", origin);
+    errors.is_empty()
 }
 
-fn remove_rules(value: &mut Value, stored: &HashSet<[String; 2]>) {
+fn remove_rules(value: &mut Value, stored: &HashSet<RuleExpressions>) {
     if let Some(Value::Array(rules)) = value.get_mut(RULES) {
-        rules.retain(|rule| !stored.contains(&expressions(rule)));
+        rules.retain(|rule| !stored.contains(&RuleExpressions::of(rule)));
     }
 
     match value {
-        Value::Object(fields) => fields.values_mut().for_each(|field| remove_rules(field, stored)),
-        Value::Array(items) => items.iter_mut().for_each(|item| remove_rules(item, stored)),
+        Value::Object(fields) => {
+            for field in fields.values_mut() {
+                remove_rules(field, stored);
+            }
+        }
+        Value::Array(items) => {
+            for item in items {
+                remove_rules(item, stored);
+            }
+        }
         _ => {}
     }
 }

@@ -94,31 +94,52 @@ pub(super) fn is_valid(format: &str, text: &str) -> bool {
 
 /// Parses an IP address, allowing leading zeros in IPv4 octets.
 fn parse_ip_lenient(text: &str) -> Option<IpAddr> {
-    let number = |part: &str| part.parse::<u8>().ok().filter(|_| !part.starts_with('+'));
-    let numbers: Option<Vec<u8>> = text.split('.').map(number).collect();
-    let octets = numbers.and_then(|numbers| <[u8; 4]>::try_from(numbers).ok());
-    octets.map(IpAddr::from).or_else(|| text.parse().ok())
+    let octets: Option<Vec<u8>> = text.split('.').map(parse_octet).collect();
+    match octets.as_deref() {
+        Some(&[a, b, c, d]) => Some(IpAddr::from([a, b, c, d])),
+        _ => text.parse().ok(),
+    }
 }
 
-fn is_cidr(address: &str, length: &str) -> bool {
-    let bits = self::parse_ip_lenient(address).map(|address| if address.is_ipv4() { 32 } else { 128 });
-    bits.is_some_and(|bits| length.parse::<u8>().is_ok_and(|length| length <= bits))
+fn parse_octet(text: &str) -> Option<u8> {
+    // Rust's integer parser accepts a sign.
+    if text.starts_with('+') {
+        return None;
+    }
+    text.parse().ok()
+}
+
+fn is_cidr(address: &str, prefix_length: &str) -> bool {
+    let Some(address) = parse_ip_lenient(address) else { return false };
+    let address_bits = if address.is_ipv4() { 32 } else { 128 };
+    prefix_length.parse::<u8>().is_ok_and(|length| length <= address_bits)
 }
 
 /// Whether `text` is a host name: labels of letters, digits, non-ASCII symbols and dashes. If there are
 /// several labels, the last has only letters.
 fn is_hostname(text: &str) -> bool {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || (!c.is_ascii() && !c.is_whitespace());
-    let is_label = |label: &str| {
-        (1..=63).contains(&label.len())
-            && label.starts_with(is_plain)
-            && label.ends_with(is_plain)
-            && label.chars().all(|c| c == '-' || is_plain(c))
-    };
-    let is_last = |label: &str| label.len() >= 2 && label.chars().all(char::is_alphabetic);
-    text.len() <= 255
-        && text.split('.').all(is_label)
-        && text.rsplit_once('.').is_none_or(|(_, last)| is_last(last))
+    const MAX_HOSTNAME_BYTES: usize = 255;
+
+    if text.len() > MAX_HOSTNAME_BYTES || !text.split('.').all(is_hostname_label) {
+        return false;
+    }
+    match text.rsplit_once('.') {
+        Some((_, top_level)) => top_level.len() >= 2 && top_level.chars().all(char::is_alphabetic),
+        None => true,
+    }
+}
+
+fn is_hostname_label(label: &str) -> bool {
+    const MAX_LABEL_BYTES: usize = 63;
+
+    label.len() <= MAX_LABEL_BYTES
+        && label.starts_with(is_hostname_char)
+        && label.ends_with(is_hostname_char)
+        && label.chars().all(|c| c == '-' || is_hostname_char(c))
+}
+
+fn is_hostname_char(c: char) -> bool {
+    c.is_ascii_alphanumeric() || (!c.is_ascii() && !c.is_whitespace())
 }
 
 /// Whether `text` is a date and time with a time zone.
@@ -127,19 +148,37 @@ fn is_date_time(text: &str) -> bool {
     text.contains('T') && text.parse::<jiff::Timestamp>().is_ok()
 }
 
+/// Whether there are ten digits whose sum, weighted by position, is a multiple of 11.
 fn is_isbn10(digits: &str) -> bool {
-    let value = |(at, c): (usize, char)| match c {
-        'X' if at == 9 => Some(10),
-        c => c.to_digit(10),
-    };
-    let sum = (1..).zip(digits.chars().enumerate()).map(|(weight, digit)| Some(weight * value(digit)?));
-    digits.len() == 10 && sum.sum::<Option<u32>>().is_some_and(|sum| sum % 11 == 0)
+    if digits.len() != 10 {
+        return false;
+    }
+
+    let mut sum: u32 = 0;
+    for (position, c) in (1..).zip(digits.chars()) {
+        let digit = match c.to_digit(10) {
+            Some(digit) => digit,
+            // The check digit can be 10, which is written as `X`.
+            None if c == 'X' && position == 10 => 10,
+            None => return false,
+        };
+        sum += position * digit;
+    }
+    sum.is_multiple_of(11)
 }
 
+/// Whether there are 13 digits whose sum, weighted alternately by 1 and 3, is a multiple of 10.
 fn is_isbn13(digits: &str) -> bool {
-    let weights = [1, 3].into_iter().cycle();
-    let sum = weights.zip(digits.chars()).map(|(weight, c)| Some(weight * c.to_digit(10)?));
-    digits.len() == 13 && sum.sum::<Option<u32>>().is_some_and(|sum| sum % 10 == 0)
+    if digits.len() != 13 {
+        return false;
+    }
+
+    let mut sum: u32 = 0;
+    for (weight, c) in [1, 3].into_iter().cycle().zip(digits.chars()) {
+        let Some(digit) = c.to_digit(10) else { return false };
+        sum += weight * digit;
+    }
+    sum.is_multiple_of(10)
 }
 
 #[cfg(test)]
