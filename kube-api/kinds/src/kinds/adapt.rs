@@ -11,26 +11,31 @@ use super::{Kind, Kinds, rules};
 /// its kinds before the store has said which version it is at, and those of another version would drop this one's
 /// fields or accept unknown ones. A built-in kind that this version lacks is left out, and other kinds are kept.
 pub fn adapt(kinds: Arc<Kinds>, gates: BehaviorGates) -> Arc<Kinds> {
-    let has_default_gates = gates == BehaviorGates::from(gates.level);
-    let is_adapted =
-        |kind: &Arc<Kind>| original(kind).is_none() || (has_default_gates && kind.level() == gates.level);
-    if kinds.iter().all(is_adapted) {
+    if kinds.iter().all(|kind| is_adapted(kind, gates)) {
         return kinds;
     }
+    Arc::new(Kinds::new(kinds.iter().filter_map(|kind| adapt_kind(kind, gates))))
+}
 
-    let adapted = kinds.iter().filter_map(|kind| {
-        let Some(original) = original(kind) else { return Some(Arc::clone(kind)) };
-        let target = Kinds::at(gates.level).find(&kind.group, &kind.version, &kind.plural)?;
-        // The caller's changes to a copy, such as its strategy or fewer verbs, are kept.
-        let base = if Arc::ptr_eq(kind, original) { target } else { kind };
-        Some(Arc::new(Kind {
-            schema: target.schema.clone(),
-            name_rule: name_rule(target, gates),
-            rules: rules::for_kind(gates, &kind.group, &kind.kind),
-            ..Kind::clone(base)
-        }))
-    });
-    Arc::new(Kinds::new(adapted))
+fn is_adapted(kind: &Kind, gates: BehaviorGates) -> bool {
+    // The built-in kinds of a version are built with that version's default gates.
+    let has_default_gates = gates == BehaviorGates::from(gates.level);
+    original(kind).is_none() || (has_default_gates && kind.level() == gates.level)
+}
+
+/// Adapts one kind; `None` if it is a built-in kind that the version lacks.
+fn adapt_kind(kind: &Arc<Kind>, gates: BehaviorGates) -> Option<Arc<Kind>> {
+    let Some(original) = original(kind) else { return Some(Arc::clone(kind)) };
+    let target = Kinds::at(gates.level).find(&kind.group, &kind.version, &kind.plural)?;
+
+    // The caller's changes to a copy, such as its strategy or fewer verbs, are kept.
+    let base = if Arc::ptr_eq(kind, original) { target } else { kind };
+    Some(Arc::new(Kind {
+        schema: target.schema.clone(),
+        name_rule: name_rule(target, gates),
+        rules: rules::for_kind(gates, &kind.group, &kind.kind),
+        ..Kind::clone(base)
+    }))
 }
 
 /// Returns the built-in kind that `kind` is, or is a copy of.
@@ -38,8 +43,9 @@ fn original(kind: &Kind) -> Option<&'static Arc<Kind>> {
     if !kind.schema.is_builtin() {
         return None;
     }
+
     let builtin = Kinds::at(kind.level()).find(&kind.group, &kind.version, &kind.plural)?;
-    Some(builtin).filter(|builtin| Arc::ptr_eq(&builtin.rules, &kind.rules))
+    if Arc::ptr_eq(&builtin.rules, &kind.rules) { Some(builtin) } else { None }
 }
 
 fn name_rule(kind: &Kind, gates: BehaviorGates) -> NameRule {

@@ -7,14 +7,15 @@ use super::Kind;
 
 /// Resets `new` to the old CSR, except for its conditions and metadata.
 pub(super) fn prepare_approval_update(kind: &Kind, new: &mut Value, old: &Value) {
-    let conditions = new.get_mut("status").and_then(|status| status.get_mut("conditions")).map(Value::take);
+    let conditions = new.pointer_mut("/status/conditions").map_or_default(Value::take);
     kind.prepare_status_update(new, old);
-    let mut status = old.get("status").cloned().unwrap_or_default();
-    if let Value::Object(map) = &mut status {
-        map.remove("conditions");
+
+    // An approver may not write the rest of the status, such as the certificate.
+    let mut status = old["status"].as_object().cloned().unwrap_or_default();
+    if conditions.is_null() {
+        status.remove("conditions");
+    } else {
+        status.insert("conditions".to_owned(), conditions);
     }
-    if let Some(conditions) = conditions.filter(|conditions| !conditions.is_null()) {
-        kube_api_schema::object::map_mut(&mut status).insert("conditions".to_owned(), conditions);
-    }
-    *field_mut(new, "status") = std::mem::take(kube_api_schema::object::map_mut(&mut status));
+    *field_mut(new, "status") = status;
 }

@@ -7,7 +7,8 @@ use serde_json::{Map, Value};
 use super::{Kind, builtin_kinds};
 
 /// The fields of an `events.k8s.io/v1` Event, each with its name in core `v1`.
-const EVENT_FIELDS: [(&str, &str); 6] = [
+const EVENT_FIELDS: [(&str, &str); 7] = [
+    ("reportingController", "reportingComponent"),
     ("regarding", "involvedObject"),
     ("note", "message"),
     ("deprecatedCount", "count"),
@@ -30,10 +31,9 @@ pub(super) const IDENTITY_CONVERSION: VersionConversion =
 /// Returns the conversion functions of a built-in kind; `None` if it has one version or its versions are identical.
 pub(super) fn builtin_conversion(group: &str, kind: &str) -> Option<VersionConversion> {
     Some(match (group, kind) {
-        ("events.k8s.io", "Event") => VersionConversion {
-            to_storage: |o| rename_event(o, true),
-            from_storage: |o| rename_event(o, false),
-        },
+        ("events.k8s.io", "Event") => {
+            VersionConversion { to_storage: event_to_core, from_storage: event_from_core }
+        }
         ("autoscaling", "HorizontalPodAutoscaler") => {
             VersionConversion { to_storage: autoscaler::to_v2, from_storage: autoscaler::to_v1 }
         }
@@ -67,19 +67,25 @@ fn set_version(object: &mut Value, version: String) {
     }
 }
 
-fn rename_event(event: &mut Value, to_storage: bool) {
-    let Value::Object(map) = event else { return };
-    for (events, core) in EVENT_FIELDS {
-        let (from, to) = if to_storage { (events, core) } else { (core, events) };
-        rename(map, from, to);
+fn event_to_core(event: &mut Value) {
+    let Value::Object(event) = event else { return };
+    for (name, core_name) in EVENT_FIELDS {
+        rename(event, name, core_name);
     }
-    let (from, to) = if to_storage {
-        ("reportingController", "reportingComponent")
-    } else {
-        ("reportingComponent", "reportingController")
-    };
-    rename(map, from, to);
-    if let Some(Value::Object(series)) = map.get_mut("series") {
+    prune_series(event);
+}
+
+fn event_from_core(event: &mut Value) {
+    let Value::Object(event) = event else { return };
+    for (name, core_name) in EVENT_FIELDS {
+        rename(event, core_name, name);
+    }
+    prune_series(event);
+}
+
+/// Keeps only the fields of an Event's `series` that both versions have.
+fn prune_series(event: &mut Map<String, Value>) {
+    if let Some(Value::Object(series)) = event.get_mut("series") {
         series.retain(|key, _| matches!(key.as_str(), "count" | "lastObservedTime"));
     }
 }

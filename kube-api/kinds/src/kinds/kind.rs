@@ -188,15 +188,19 @@ impl Kind {
 
     /// Prepares an object for creation: resets its status to the initial value and sets `metadata.generation` to 1.
     pub fn prepare_create(&self, object: &mut Value) {
-        if let (Value::Object(map), Some(_), false) =
-            (&mut *object, self.subresource("status"), self.rules.lifecycle().keeps_status)
+        if self.has_status_subresource()
+            && !self.rules.lifecycle().keeps_status
+            && let Value::Object(map) = object
         {
             match self.schema.value_when_unset("status") {
                 Some(status) => map.insert("status".to_owned(), status),
                 None => map.remove("status"),
             };
         }
-        metadata::set_generation(object, self.generation.then_some(1));
+
+        let generation = if self.generation { Some(1) } else { None };
+        metadata::set_generation(object, generation);
+
         self.rules.prepare_create(object);
         self.strategy.prepare_create(object);
     }
@@ -204,14 +208,18 @@ impl Kind {
     /// Prepares an update of the main resource: restores the fields that it may not change, and increments
     /// the generation if anything but metadata and status changed.
     pub fn prepare_update(&self, new: &mut Value, old: &Value) {
-        if let (Value::Object(new), Value::Object(old), Some(_)) =
-            (&mut *new, old, self.subresource("status"))
+        if self.has_status_subresource()
+            && let (Value::Object(new), Value::Object(old)) = (&mut *new, old)
         {
             restore(new, old, "status");
-            if let (None, Some(status)) = (old.get("status"), self.schema.value_when_unset("status")) {
+            if !old.contains_key("status")
+                && let Some(status) = self.schema.value_when_unset("status")
+            {
                 new.insert("status".to_owned(), status);
             }
         }
+
+        // The generation comes last, because the hooks may undo a change.
         self.rules.prepare_update(new, old);
         self.strategy.prepare_update(new, old);
         self.update_generation(new, old);
@@ -219,32 +227,42 @@ impl Kind {
 
     /// Increments `metadata.generation` if the spec changed.
     pub(super) fn update_generation(&self, new: &mut Value, old: &Value) {
-        let before = metadata::generation(old);
-        let entries = |object, key: &str| {
-            Value::as_object(&Value::get(object, "metadata")?[key]).filter(|map| !map.is_empty())
-        };
-        let differs = |key| entries(new, key) != entries(old, key);
+        let mut generation = metadata::generation(old);
+        if self.generation && self.is_new_generation(new, old) {
+            generation = Some(generation.unwrap_or(0) + 1);
+        }
+        metadata::set_generation(new, generation);
+    }
+
+    fn is_new_generation(&self, new: &Value, old: &Value) -> bool {
+        if let Some(field) = self.rules.lifecycle().generation_metadata_field
+            && non_empty_metadata_map(new, field) != non_empty_metadata_map(old, field)
+        {
+            return true;
+        }
+
         // A custom resource is already defaulted, except by the request's version, whose defaults are a change.
-        let has_same_spec = || match self.rules.crd_versions() {
-            Some(_) => same_specification(self.subresource("status").is_some(), new, old),
-            None => self.has_same_spec(new, old),
-        };
-        let bump = self.generation
-            && (self.rules.lifecycle().generation_metadata_field.is_some_and(differs) || !has_same_spec());
-        metadata::set_generation(new, if bump { Some(before.unwrap_or(0) + 1) } else { before });
+        if self.rules.crd_versions().is_some() {
+            return !self.has_identical_spec(new, old);
+        }
+        !self.has_same_spec(new, old)
     }
 
     /// Whether two objects are equal apart from metadata and status. Compares the JSON first as a fast path,
     /// then the normalized objects.
     pub(super) fn has_same_spec(&self, new: &Value, old: &Value) -> bool {
-        // Without a `status` subresource, the status counts as part of the spec.
-        let has_status = self.subresource("status").is_some();
-        same_specification(has_status, new, old)
-            || same_specification(
-                has_status,
-                &semantic::normalize(self, new),
-                &semantic::normalize(self, old),
-            )
+        self.has_identical_spec(new, old)
+            || self.has_identical_spec(&semantic::normalize(self, new), &semantic::normalize(self, old))
+    }
+
+    /// Whether two objects have the same JSON apart from metadata and status.
+    fn has_identical_spec(&self, new: &Value, old: &Value) -> bool {
+        let has_status = self.has_status_subresource();
+        spec_fields(new, has_status).eq(spec_fields(old, has_status))
+    }
+
+    fn has_status_subresource(&self) -> bool {
+        self.subresource("status").is_some()
     }
 
     /// Prepares a status update: restores everything except the status and some metadata.
@@ -252,8 +270,13 @@ impl Kind {
         if let (Value::Object(new), Value::Object(old)) = (&mut *new, old) {
             let is_updatable = |key: &str| key == "status" || key == "metadata";
             new.retain(|key, _| is_updatable(key) || old.contains_key(key));
-            old.keys().filter(|key| !is_updatable(key)).for_each(|key| restore(new, old, key));
+            for key in old.keys() {
+                if !is_updatable(key) {
+                    restore(new, old, key);
+                }
+            }
         }
+
         metadata::restore_for_status_update(self, new, old);
         self.rules.prepare_status_update(new, old);
         self.strategy.prepare_status_update(new, old);
@@ -278,7 +301,7 @@ impl Kind {
         old: &Value,
         warn: &dyn Fn(String),
     ) -> Vec<FieldError> {
-        let mut errors = metadata::validate_update(self, new, old);
+        let mut errors = metadata::validate_update(new, old);
         errors.extend(self.validate_with_ratcheting(new, old, warn));
         errors.extend(semantic::semantic_errors(self, new, old, |new, old| {
             self.rules.validate_update(new, old)
@@ -298,7 +321,7 @@ impl Kind {
         old: &Value,
         warn: &dyn Fn(String),
     ) -> Vec<FieldError> {
-        let mut errors = metadata::validate_update(self, new, old);
+        let mut errors = metadata::validate_update(new, old);
         errors.extend(semantic::semantic_errors(self, new, old, |new, old| {
             self.rules.validate_status_update(new, old, warn)
         }));
@@ -414,12 +437,17 @@ fn restore(new: &mut Map<String, Value>, old: &Map<String, Value>, key: &str) {
     };
 }
 
-fn same_specification(has_status: bool, new: &Value, old: &Value) -> bool {
-    let is_outside_spec =
-        |key: &str| matches!(key, "metadata" | "apiVersion" | "kind") || (has_status && key == "status");
-    let spec_fields = |object| {
-        let fields = Value::as_object(object).into_iter().flatten();
-        fields.filter(move |(key, _)| !is_outside_spec(key))
-    };
-    spec_fields(new).eq(spec_fields(old))
+/// Returns a map in the metadata, such as `labels`. An empty map counts as absent.
+fn non_empty_metadata_map<'v>(object: &'v Value, field: &str) -> Option<&'v Map<String, Value>> {
+    object["metadata"][field].as_object().filter(|map| !map.is_empty())
+}
+
+/// Iterates over the top-level fields that count as an object's spec.
+fn spec_fields(object: &Value, has_status_subresource: bool) -> impl Iterator<Item = (&String, &Value)> {
+    object.as_object().into_iter().flatten().filter(move |(key, _)| match key.as_str() {
+        "apiVersion" | "kind" | "metadata" => false,
+        // Without a `status` subresource, the status counts as part of the spec.
+        "status" => !has_status_subresource,
+        _ => true,
+    })
 }

@@ -27,7 +27,11 @@ fn has_same_names(new: &[Value], old: &[Value]) -> bool {
 /// is, for validation to reject.
 pub(super) fn resized_spec(level: Level, new: &Value, old: &Value) -> Value {
     let mut spec = old.get("spec").cloned().unwrap_or_default();
-    if let (Value::Object(spec), true) = (&mut spec, level >= Level::V1_36) {
+
+    // Pod-level resources can be resized from 1.36 on.
+    if level >= Level::V1_36
+        && let Value::Object(spec) = &mut spec
+    {
         match new.at("/spec/resources") {
             Some(pod_resources) => spec.insert("resources".to_owned(), pod_resources.clone()),
             // An older client omits the field.
@@ -35,6 +39,7 @@ pub(super) fn resized_spec(level: Level, new: &Value, old: &Value) -> Value {
             None => spec.remove("resources"),
         };
     }
+
     for list in CONTAINER_LISTS {
         let after = items(new, list);
         let before = items(old, list);
@@ -43,6 +48,7 @@ pub(super) fn resized_spec(level: Level, new: &Value, old: &Value) -> Value {
             *containers = after.to_vec();
             continue;
         }
+
         for (container, given) in containers.iter_mut().zip(after) {
             let Value::Object(container) = container else { continue };
             for field in RESIZABLE_FIELDS {
@@ -66,40 +72,48 @@ pub(super) fn validate(
     old: &Value,
     mut errors: Vec<FieldError>,
 ) -> Vec<FieldError> {
-    let has_unsupported_pod_resources =
-        |pod: &Value| kind.level() < Level::V1_36 && pod.at("/spec/resources").is_some();
-    let mirror = old.at("/metadata/annotations/kubernetes.io~1config.mirror").is_some();
-    let reason = match () {
-        () if has_unsupported_pod_resources(old) || has_unsupported_pod_resources(new) => {
-            "pods with pod-level resources cannot be resized"
-        }
-        () if mirror => "static pods cannot be resized",
-        () if text(old, "/spec/os/name") == "windows" => "windows pods cannot be resized",
-        () => "",
-    };
-    if !reason.is_empty() {
+    if let Some(reason) = why_not_resizable(kind.level(), new, old) {
         return vec![FieldError::forbidden("[]", reason)];
     }
-    let after = qos_class(&new["spec"]);
-    let before = qos_class(&old["spec"]);
-    if after != before {
+
+    let old_class = qos_class(&old["spec"]);
+    if qos_class(&new["spec"]) != old_class {
         let detail = "Pod QOS Class may not change as a result of resizing";
-        errors.push(FieldError::invalid("spec", before, detail));
+        errors.push(FieldError::invalid("spec", old_class, detail));
     }
-    let mut running = old.at("/status/containerStatuses").and_then(Value::as_array).into_iter().flatten();
-    let running = running.find(|status| status.at("/state/running").is_some());
-    if running.is_some_and(|status| status.get("resources").is_none()) {
+
+    // A kubelet that supports resizing reports the resources of its running containers.
+    let mut statuses = old["status"]["containerStatuses"].as_array().into_iter().flatten();
+    if let Some(running) = statuses.find(|status| status.at("/state/running").is_some())
+        && running.get("resources").is_none()
+    {
         errors.push(FieldError::forbidden("spec", "Pod running on node without support for resize"));
     }
+
     errors.extend(semantic::semantic_errors(kind, new, old, |new, old| {
         validate_resource_changes(kind.level(), new, old)
     }));
     errors
 }
 
+/// Returns the validation message for a pod that cannot be resized at all.
+fn why_not_resizable(level: Level, new: &Value, old: &Value) -> Option<&'static str> {
+    let has_pod_resources = old.at("/spec/resources").is_some() || new.at("/spec/resources").is_some();
+    if level < Level::V1_36 && has_pod_resources {
+        Some("pods with pod-level resources cannot be resized")
+    } else if old.at("/metadata/annotations/kubernetes.io~1config.mirror").is_some() {
+        Some("static pods cannot be resized")
+    } else if text(old, "/spec/os/name") == "windows" {
+        Some("windows pods cannot be resized")
+    } else {
+        None
+    }
+}
+
 fn validate_resource_changes(level: Level, new: &Value, old: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    container(&mut errors, &new["spec"], &old["spec"], None, "spec.resources");
+    validate_resources(&new["spec"], &old["spec"], ResizeTarget::Regular, "spec.resources", &mut errors);
+
     for list in CONTAINER_LISTS {
         let after = items(new, list);
         let before = items(old, list);
@@ -108,48 +122,81 @@ fn validate_resource_changes(level: Level, new: &Value, old: &Value) -> Vec<Fiel
             errors.push(FieldError::forbidden(path, format!("{list} may not be added or removed on resize")));
             continue;
         }
+
         for (at, (after, before)) in after.iter().zip(before).enumerate() {
             if after.get("name") != before.get("name") {
                 let detail = format!("{list} may not be renamed or reordered on resize");
                 errors.push(FieldError::forbidden(format!("{path}[{at}].name"), detail));
-            } else {
-                let sidecar = (list == "initContainers").then(|| text(before, "/restartPolicy") == "Always");
-                let sidecar = sidecar.filter(|is_sidecar| *is_sidecar || level < Level::V1_36);
-                container(&mut errors, after, before, sidecar, &format!("{path}[{at}].resources"));
+                continue;
             }
+
+            let target = ResizeTarget::of_container(level, list, before);
+            validate_resources(after, before, target, &format!("{path}[{at}].resources"), &mut errors);
         }
     }
     errors
 }
 
-/// Validates the resource changes of a container or of a pod spec. `sidecar` is `Some(true)` for a sidecar,
-/// and `Some(false)` for any other init container before 1.36, which cannot be resized.
-fn container(errors: &mut Vec<FieldError>, new: &Value, old: &Value, sidecar: Option<bool>, path: &str) {
-    if sidecar == Some(false) {
+/// The part of a pod whose resources change, as far as the rules or the messages differ.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ResizeTarget {
+    /// The pod itself, a container, or from 1.36 on an init container.
+    Regular,
+    Sidecar,
+    /// An init container before 1.36, other than a sidecar.
+    Immutable,
+}
+
+impl ResizeTarget {
+    fn of_container(level: Level, list: &str, container: &Value) -> Self {
+        if list != "initContainers" {
+            return Self::Regular;
+        }
+        if text(container, "/restartPolicy") == "Always" {
+            return Self::Sidecar;
+        }
+        if level < Level::V1_36 { Self::Immutable } else { Self::Regular }
+    }
+}
+
+/// Validates the resource changes of a container or of a pod spec.
+fn validate_resources(
+    new: &Value,
+    old: &Value,
+    target: ResizeTarget,
+    path: &str,
+    errors: &mut Vec<FieldError>,
+) {
+    if target == ResizeTarget::Immutable {
         if RESIZABLE_FIELDS.iter().any(|field| new.get(field) != old.get(field)) {
             let detail = "resources for non-sidecar init containers are immutable";
             errors.push(FieldError::forbidden("spec", detail));
         }
         return;
     }
-    let amounts = |container: &Value, part: &str| {
-        container.at(&format!("/resources/{part}")).and_then(Value::as_object).cloned().unwrap_or_default()
-    };
-    let mut others_unchanged = new.at("/resources/claims") == old.at("/resources/claims");
-    for part in ["requests", "limits"] {
-        let after = amounts(new, part);
-        let before = amounts(old, part);
+
+    let mut changes_others = new.at("/resources/claims") != old.at("/resources/claims");
+    for field in ["requests", "limits"] {
+        let after = new["resources"][field].as_object().cloned().unwrap_or_default();
+        let before = old["resources"][field].as_object().cloned().unwrap_or_default();
         if before.keys().any(|name| !after.contains_key(name)) {
-            let detail = format!("resource {part} cannot be removed");
-            errors.push(FieldError::forbidden(format!("{path}.{part}"), detail));
+            let detail = format!("resource {field} cannot be removed");
+            errors.push(FieldError::forbidden(format!("{path}.{field}"), detail));
         }
-        let resizable = |name: &str| matches!(name, "cpu" | "memory");
-        others_unchanged &=
-            after.iter().all(|(name, amount)| resizable(name) || before.get(name) == Some(amount));
+
+        for (name, amount) in &after {
+            if !matches!(name.as_str(), "cpu" | "memory") && before.get(name) != Some(amount) {
+                changes_others = true;
+            }
+        }
     }
-    if !others_unchanged {
-        let of_sidecars = if sidecar.is_some() { "for sidecar containers " } else { "" };
-        let detail = format!("only cpu and memory resources {of_sidecars}are mutable");
+
+    if changes_others {
+        let detail = if target == ResizeTarget::Sidecar {
+            "only cpu and memory resources for sidecar containers are mutable"
+        } else {
+            "only cpu and memory resources are mutable"
+        };
         errors.push(FieldError::forbidden("spec", detail));
     }
 }

@@ -29,32 +29,55 @@ impl Kinds {
     /// this server does not have.
     pub fn configured<'s>(level: Level, settings: impl IntoIterator<Item = &'s str>) -> Result<Self> {
         let settings = settings.into_iter().map(str::trim).filter(|text| !text.is_empty());
-        let settings: Vec<_> = settings.map(parse).collect::<Result<_>>()?;
-        let by_default = Self::at(level).iter().map(|kind| (Arc::clone(kind), true));
-        let all: Vec<_> =
-            by_default.chain(builtin_kinds::optional(level).map(|kind| (Arc::new(kind), false))).collect();
-        let exists = |name: &str| {
-            all.iter().flat_map(|(kind, _)| setting_names(kind)).any(|candidate| candidate == name)
-        };
-        if let Some((name, _)) = settings.iter().find(|(name, is_enabled)| *is_enabled && !exists(name)) {
-            return Err(Error::bad_request(format!("runtime-config: this server has no {name} at {level}")));
+        let settings: Vec<Setting<'_>> = settings.map(Setting::parse).collect::<Result<_>>()?;
+        let standard = Self::at(level);
+        let optional: Vec<Arc<Kind>> = builtin_kinds::optional(level).map(Arc::new).collect();
+
+        // Disabling an API that the server lacks is harmless, so only enabling one is an error.
+        for &Setting { name, is_enabled } in &settings {
+            let mut known_names = standard.iter().chain(&optional).flat_map(|kind| setting_names(kind));
+            if is_enabled && !known_names.any(|known| known == name) {
+                return Err(Error::bad_request(format!(
+                    "runtime-config: this server has no {name} at {level}"
+                )));
+            }
         }
-        let configured = |name: String| {
-            settings.iter().rfind(|(configured, _)| *configured == name).map(|(_, is_enabled)| *is_enabled)
-        };
-        let served = all.into_iter().filter(|(kind, by_default)| {
-            setting_names(kind).into_iter().find_map(configured).unwrap_or(*by_default)
-        });
-        Ok(Self::new(served.map(|(kind, _)| kind)))
+
+        let standard = standard.iter().filter(|kind| is_enabled(kind, &settings).unwrap_or(true));
+        let optional = optional.iter().filter(|kind| is_enabled(kind, &settings).unwrap_or(false));
+        Ok(Self::new(standard.chain(optional).cloned()))
     }
 }
 
-fn parse(text: &str) -> Result<(&str, bool)> {
-    let (name, value) = text.split_once('=').unwrap_or((text, "true"));
-    let wrong =
-        |_| Error::bad_request(format!("runtime-config: invalid value {value:?} of {name}: true or false"));
-    let name = if name == "api/v1" { "v1" } else { name.trim_start_matches('/') };
-    Ok((name, value.to_ascii_lowercase().parse().map_err(wrong)?))
+/// One entry of `--runtime-config`.
+#[derive(Clone, Copy)]
+struct Setting<'s> {
+    name: &'s str,
+    is_enabled: bool,
+}
+
+impl<'s> Setting<'s> {
+    fn parse(text: &'s str) -> Result<Self> {
+        let (name, value) = text.split_once('=').unwrap_or((text, "true"));
+        let Ok(is_enabled) = value.to_ascii_lowercase().parse::<bool>() else {
+            let message = format!("runtime-config: invalid value {value:?} of {name}: true or false");
+            return Err(Error::bad_request(message));
+        };
+
+        // The core group has no name, so `api/v1` and `/v1` both mean `v1`.
+        let name = if name == "api/v1" { "v1" } else { name.trim_start_matches('/') };
+        Ok(Self { name, is_enabled })
+    }
+}
+
+/// Returns the value of the most specific setting that matches a kind. Of equal names, the last one counts.
+fn is_enabled(kind: &Kind, settings: &[Setting<'_>]) -> Option<bool> {
+    for name in setting_names(kind) {
+        if let Some(setting) = settings.iter().rfind(|setting| setting.name == name) {
+            return Some(setting.is_enabled);
+        }
+    }
+    None
 }
 
 /// Returns the setting names that match a kind, most specific first.

@@ -3,6 +3,7 @@
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{map_mut, meta, text};
 use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_values::selector::LabelSelector;
 use serde_json::{Map, Value, json};
 
 use super::Kind;
@@ -29,45 +30,53 @@ pub fn with_scale(kind: &Kind, current: &Value, desired_scale: &Value) -> Value 
 
 /// Sets the number at a JSON pointer, creating missing parent objects.
 pub fn set_replicas(object: &mut Value, pointer: &str, count: i64) {
-    let names = pointer.split('/').skip(1).map(|name| name.replace("~1", "/").replace("~0", "~"));
-    let target = names.fold(object, |at, name| map_mut(at).entry(name).or_insert(Value::Null));
+    let mut target = object;
+    for segment in pointer.split('/').skip(1) {
+        let name = segment.replace("~1", "/").replace("~0", "~");
+        target = map_mut(target).entry(name).or_insert(Value::Null);
+    }
     *target = count.into();
 }
 
 /// Builds the `Scale` of an object.
 pub fn to_scale(kind: &Kind, object: &Value) -> Value {
+    let mut metadata = Map::new();
+    for key in ["name", "namespace", "uid", "resourceVersion", "creationTimestamp"] {
+        if let Some(value) = object["metadata"].get(key) {
+            metadata.insert(key.to_owned(), value.clone());
+        }
+    }
+
     let paths = &kind.scale;
-    let keep = ["name", "namespace", "uid", "resourceVersion", "creationTimestamp"];
-    let metadata: Map<String, Value> = keep
-        .iter()
-        .filter_map(|key| Some(((*key).to_owned(), object.get("metadata")?.get(key)?.clone())))
-        .collect();
-    let number = |pointer: &str| object.pointer(pointer).and_then(Value::as_i64).unwrap_or(0);
+    let selector = match paths.selector.as_deref() {
+        None => selector_string(object),
+        Some("") => String::new(),
+        Some(pointer) => text(object, pointer).to_owned(),
+    };
+
     json!({
-        "kind": "Scale", "apiVersion": "autoscaling/v1", "metadata": metadata,
-        "spec": {"replicas": number(&paths.spec)},
-        "status": {"replicas": number(&paths.status), "selector": match paths.selector.as_deref() {
-            None => selector_string(object),
-            Some("") => String::new(),
-            Some(pointer) => text(object, pointer).to_owned(),
-        }},
+        "kind": "Scale",
+        "apiVersion": "autoscaling/v1",
+        "metadata": metadata,
+        "spec": {"replicas": replicas(object, &paths.spec)},
+        "status": {"replicas": replicas(object, &paths.status), "selector": selector},
     })
 }
 
-/// Formats `spec.selector`, a label map or a `LabelSelector`, as a selector string.
+fn replicas(object: &Value, pointer: &str) -> i64 {
+    object.pointer(pointer).and_then(Value::as_i64).unwrap_or(0)
+}
+
+/// Formats `spec.selector`, a label map or a `LabelSelector`, as a selector string; empty if it is malformed.
 fn selector_string(object: &Value) -> String {
-    let Some(selector) = object.at("/spec/selector") else { return String::new() };
-    let labels = selector.get("matchLabels").filter(|l| l.is_object());
-    let formatted = if labels.is_some() || selector.get("matchExpressions").is_some() {
-        kube_api_values::selector::LabelSelector::from_object(selector).ok().map(|s| s.to_string())
-    } else {
-        let plain = selector.as_object().into_iter().flatten();
-        Some(
-            plain
-                .map(|(k, v)| format!("{k}={}", v.as_str().unwrap_or_default()))
-                .collect::<Vec<_>>()
-                .join(","),
-        )
-    };
-    formatted.unwrap_or_default()
+    let selector = &object["spec"]["selector"];
+    if selector["matchLabels"].is_object() || selector.get("matchExpressions").is_some() {
+        return LabelSelector::from_object(selector).map_or_default(|selector| selector.to_string());
+    }
+
+    // A ReplicationController's selector is a plain map of labels.
+    let Value::Object(labels) = selector else { return String::new() };
+    let requirements: Vec<String> =
+        labels.iter().map(|(key, value)| format!("{key}={}", value.as_str().unwrap_or_default())).collect();
+    requirements.join(",")
 }

@@ -29,9 +29,11 @@ pub fn allocates_node_ports(spec: &Value) -> bool {
 
 /// Whether the Service is externally accessible, and so needs an `externalTrafficPolicy`.
 pub(crate) fn needs_external_traffic_policy(spec: &Value) -> bool {
-    let has_external_ips =
-        || spec.get("externalIPs").and_then(Value::as_array).is_some_and(|list| !list.is_empty());
-    needs_node_ports(spec) || (text(spec, "type") == "ClusterIP" && has_external_ips())
+    needs_node_ports(spec) || (text(spec, "type") == "ClusterIP" && has_external_ips(spec))
+}
+
+fn has_external_ips(spec: &Value) -> bool {
+    spec["externalIPs"].as_array().is_some_and(|list| !list.is_empty())
 }
 
 /// Whether the Service needs a `healthCheckNodePort`, through which a load balancer finds the nodes with

@@ -39,14 +39,32 @@ impl KindsByName {
         self.all(name).iter().find(|row| is_same_group(&row.group, group) && row.version == version)
     }
 
-    /// Replaces `old` with `new` in the same position. Without `old`, appends `new`.
-    fn replace(&mut self, name: &str, old: Option<&Arc<Kind>>, new: Option<&Arc<Kind>>) {
+    fn push(&mut self, name: &str, row: &Arc<Kind>) {
         let mut rows = self.all(name).to_vec();
-        match old.and_then(|old| position_of(&rows, old)) {
-            Some(at) => drop(rows.splice(at..=at, new.cloned())),
-            None => rows.extend(new.cloned()),
+        rows.push(Arc::clone(row));
+        self.set(name, rows);
+    }
+
+    /// Replaces `old` with `new` in the same position.
+    fn replace(&mut self, name: &str, old: &Arc<Kind>, new: &Arc<Kind>) {
+        let mut rows = self.all(name).to_vec();
+        if let Some(at) = position_of(&rows, old) {
+            rows[at] = Arc::clone(new);
         }
-        self.0.set(name.to_owned(), Some(rows).filter(|rows| !rows.is_empty()));
+        self.set(name, rows);
+    }
+
+    fn remove(&mut self, name: &str, row: &Arc<Kind>) {
+        let mut rows = self.all(name).to_vec();
+        if let Some(at) = position_of(&rows, row) {
+            rows.remove(at);
+        }
+        self.set(name, rows);
+    }
+
+    fn set(&mut self, name: &str, rows: Vec<Arc<Kind>>) {
+        let entry = if rows.is_empty() { None } else { Some(rows) };
+        self.0.set(name.to_owned(), entry);
     }
 }
 
@@ -67,19 +85,22 @@ impl Kinds {
 
     fn insert(&mut self, row: Arc<Kind>) {
         let Some(old) = self.find(&row.group, &row.version, &row.plural).cloned() else {
-            return self.insert_at(self.kinds.len(), row);
+            self.insert_at(self.kinds.len(), row);
+            return;
         };
-        self.by_plural.replace(&row.plural, Some(&old), Some(&row));
-        self.by_kind.replace(&old.kind, Some(&old), None);
-        self.by_kind.replace(&row.kind, None, Some(&row));
+
+        // The replacement has the same resource name, but may have another kind name.
+        self.by_plural.replace(&row.plural, &old, &row);
+        self.by_kind.remove(&old.kind, &old);
+        self.by_kind.push(&row.kind, &row);
         if let Some(at) = position_of(&self.kinds, &old) {
             self.kinds[at] = row;
         }
     }
 
     fn insert_at(&mut self, at: usize, row: Arc<Kind>) {
-        self.by_plural.replace(&row.plural, None, Some(&row));
-        self.by_kind.replace(&row.kind, None, Some(&row));
+        self.by_plural.push(&row.plural, &row);
+        self.by_kind.push(&row.kind, &row);
         self.kinds.insert(at, row);
     }
 
@@ -96,8 +117,8 @@ impl Kinds {
     pub fn remove(&mut self, row: &Arc<Kind>) {
         let Some(at) = position_of(&self.kinds, row) else { return };
         self.kinds.remove(at);
-        self.by_plural.replace(&row.plural, Some(row), None);
-        self.by_kind.replace(&row.kind, Some(row), None);
+        self.by_plural.remove(&row.plural, row);
+        self.by_kind.remove(&row.kind, row);
     }
 
     /// Returns the built-in kinds of the newest Kubernetes version. A server at an older one serves them as they

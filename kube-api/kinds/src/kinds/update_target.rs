@@ -59,11 +59,6 @@ impl ResourceOrSubresource {
     /// Validates an update of this target, after `prepare`. `warn` receives the warnings for the client about
     /// unchanged values that violate a CRD's validation rules.
     pub fn validate(self, kind: &Kind, new: &Value, old: &Value, warn: &dyn Fn(String)) -> Vec<FieldError> {
-        let object_errors = || {
-            [metadata::validate_update(kind, new, old), kind.validate_with_ratcheting(new, old, warn)]
-                .concat()
-        };
-        let with_hooks = |errors| kind.or_hook_errors(errors, new, Some(old));
         match self {
             // Do not revalidate the unchanged spec of an object that is being deleted, so that its finalizers
             // can still be removed.
@@ -74,18 +69,35 @@ impl ResourceOrSubresource {
             Self::Status => kind.validate_status_update_with_warnings(new, old, warn),
             Self::EphemeralContainers => {
                 let changes = semantic::semantic_errors(kind, new, old, validate_ephemeral_containers_update);
-                with_hooks([object_errors(), changes].concat())
+                let mut errors = validate_object(kind, new, old, warn);
+                errors.extend(changes);
+                kind.or_hook_errors(errors, new, Some(old))
             }
-            Self::Resize => with_hooks(resize::validate(kind, new, old, object_errors())),
-            Self::Finalize => with_hooks(
-                [metadata::validate_update(kind, new, old), validate_spec_finalizers(new)].concat(),
-            ),
+            Self::Resize => {
+                let errors = resize::validate(kind, new, old, validate_object(kind, new, old, warn));
+                kind.or_hook_errors(errors, new, Some(old))
+            }
+            Self::Finalize => {
+                let mut errors = metadata::validate_update(new, old);
+                errors.extend(validate_spec_finalizers(new));
+                kind.or_hook_errors(errors, new, Some(old))
+            }
             Self::Approval => {
                 let approval = validate::certificate::validate_approval_update(new, old);
-                with_hooks([metadata::validate_update(kind, new, old), approval].concat())
+                let mut errors = metadata::validate_update(new, old);
+                errors.extend(approval);
+                kind.or_hook_errors(errors, new, Some(old))
             }
         }
     }
+}
+
+/// Validates an updated object without the kind's rules for updates, which forbid the changes that only a
+/// subresource may make.
+fn validate_object(kind: &Kind, new: &Value, old: &Value, warn: &dyn Fn(String)) -> Vec<FieldError> {
+    let mut errors = metadata::validate_update(new, old);
+    errors.extend(kind.validate_with_ratcheting(new, old, warn));
+    errors
 }
 
 /// Resets `new` to the old object, except for one field of its spec.
@@ -126,24 +138,30 @@ fn validate_ephemeral_containers_update(new: &Value, old: &Value) -> Vec<FieldEr
     if old.at("/metadata/annotations").is_some_and(|a| a.get(MIRROR).is_some()) {
         return vec![FieldError::forbidden("[]", "static pods do not support ephemeral containers")];
     }
+
+    let mut errors = Vec::new();
     let new_containers = spec_items(new, "ephemeralContainers");
-    let changed = spec_items(old, "ephemeralContainers").iter().filter_map(|container| {
-        let name = container.get("name").and_then(Value::as_str).unwrap_or_default();
+    for container in spec_items(old, "ephemeralContainers") {
         let action = match new_containers.iter().find(|other| other.get("name") == container.get("name")) {
             None => "removed",
             Some(other) if other != container => "changed",
-            Some(_) => return None,
+            Some(_) => continue,
         };
+
+        let name = container["name"].as_str().unwrap_or_default();
         let detail = format!("existing ephemeral containers {name:?} may not be {action}\n");
-        Some(FieldError::forbidden("spec.ephemeralContainers", detail))
-    });
-    changed.collect()
+        errors.push(FieldError::forbidden("spec.ephemeralContainers", detail));
+    }
+    errors
 }
 
 fn validate_spec_finalizers(new: &Value) -> Vec<FieldError> {
-    let named = spec_items(new, "finalizers").iter().enumerate();
-    let named = named.map(|(at, name)| (at, name.as_str().unwrap_or_default()));
-    let messages =
-        named.flat_map(|(at, name)| names::label_key(name).into_iter().map(move |c| (at, name, c)));
-    messages.map(|(at, name, c)| FieldError::invalid(format!("spec.finalizers[{at}]"), name, c)).collect()
+    let mut errors = Vec::new();
+    for (at, finalizer) in spec_items(new, "finalizers").iter().enumerate() {
+        let name = finalizer.as_str().unwrap_or_default();
+        for message in names::label_key(name) {
+            errors.push(FieldError::invalid(format!("spec.finalizers[{at}]"), name, message));
+        }
+    }
+    errors
 }

@@ -6,95 +6,120 @@ use kube_api_schema::decode::decode_embedded_json;
 use kube_api_schema::object::{field_mut, map_mut};
 use serde_json::{Value, json};
 
+use super::rename;
 use crate::kinds::builtin_kinds::builtin_schema;
 
 const ANNOTATION_PREFIX: &str = "autoscaling.alpha.kubernetes.io/";
 const TARGET_CPU_FIELD: &str = "targetCPUUtilizationPercentage";
 const CURRENT_CPU_FIELD: &str = "currentCPUUtilizationPercentage";
+const DEFAULT_TARGET_CPU_PERCENT: u8 = 80;
 
-/// The `v2` fields that `v1` keeps in annotations: the section, the field and the annotation's name.
-const ANNOTATED_FIELDS: [(&str, &str, &str); 4] = [
-    ("spec", "metrics", "metrics"),
-    ("spec", "behavior", "behavior"),
-    ("status", "currentMetrics", "current-metrics"),
-    ("status", "conditions", "conditions"),
+/// A `v2` field that `v1` keeps in an annotation.
+struct AnnotatedField {
+    /// `spec` or `status`.
+    section: &'static str,
+    field: &'static str,
+    /// The annotation's name after [`ANNOTATION_PREFIX`].
+    annotation: &'static str,
+}
+
+const ANNOTATED_FIELDS: [AnnotatedField; 4] = [
+    AnnotatedField { section: "spec", field: "metrics", annotation: "metrics" },
+    AnnotatedField { section: "spec", field: "behavior", annotation: "behavior" },
+    AnnotatedField { section: "status", field: "currentMetrics", annotation: "current-metrics" },
+    AnnotatedField { section: "status", field: "conditions", annotation: "conditions" },
 ];
 
-/// Maps metric fields: the metric source (empty for any), the `v1` field, and the `v2` parent and field.
+/// A field of a metric source, which is flat in `v1` and nested in `v2`.
+struct MetricField {
+    /// The only type of source that has the field, if not all do.
+    only_in: Option<&'static str>,
+    v1: &'static str,
+    v2_parent: &'static str,
+    v2: &'static str,
+}
+
+impl MetricField {
+    const fn new(v1: &'static str, v2_parent: &'static str, v2: &'static str) -> Self {
+        Self { only_in: None, v1, v2_parent, v2 }
+    }
+
+    const fn only_in(self, source_type: &'static str) -> Self {
+        Self { only_in: Some(source_type), ..self }
+    }
+
+    fn applies_to(&self, source_type: &str) -> bool {
+        self.only_in.is_none_or(|only| only == source_type)
+    }
+}
+
 /// Earlier rows take precedence.
-const METRIC_FIELDS: [(&str, &str, &str, &str); 11] = [
-    ("", "metricName", "metric", "name"),
-    ("external", "metricSelector", "metric", "selector"),
-    ("", "selector", "metric", "selector"),
-    ("object", "averageValue", "target", "averageValue"),
-    ("object", "averageValue", "current", "averageValue"),
-    ("", "targetValue", "target", "value"),
-    ("", "targetAverageValue", "target", "averageValue"),
-    ("", "targetAverageUtilization", "target", "averageUtilization"),
-    ("", "currentValue", "current", "value"),
-    ("", "currentAverageValue", "current", "averageValue"),
-    ("", "currentAverageUtilization", "current", "averageUtilization"),
+const METRIC_FIELDS: [MetricField; 11] = [
+    MetricField::new("metricName", "metric", "name"),
+    MetricField::new("metricSelector", "metric", "selector").only_in("external"),
+    MetricField::new("selector", "metric", "selector"),
+    MetricField::new("averageValue", "target", "averageValue").only_in("object"),
+    MetricField::new("averageValue", "current", "averageValue").only_in("object"),
+    MetricField::new("targetValue", "target", "value"),
+    MetricField::new("targetAverageValue", "target", "averageValue"),
+    MetricField::new("targetAverageUtilization", "target", "averageUtilization"),
+    MetricField::new("currentValue", "current", "value"),
+    MetricField::new("currentAverageValue", "current", "averageValue"),
+    MetricField::new("currentAverageUtilization", "current", "averageUtilization"),
 ];
 
-/// Defaults a `v1` HPA without metrics to a target CPU utilization of 80%.
+/// Defaults the target CPU utilization of a `v1` HPA without metrics.
 pub(in crate::kinds) fn default(object: &mut Value) {
     if object["apiVersion"] == "autoscaling/v1"
         && object["spec"].is_object()
         && object["metadata"]["annotations"][format!("{ANNOTATION_PREFIX}metrics")].is_null()
     {
-        field_mut(object, "spec").entry(TARGET_CPU_FIELD).or_insert(80.into());
+        field_mut(object, "spec").entry(TARGET_CPU_FIELD).or_insert(DEFAULT_TARGET_CPU_PERCENT.into());
     }
 }
 
+/// Converts a `v2` HPA to `v1`.
 pub(super) fn to_v1(object: &mut Value) {
-    for (section, field, name) in ANNOTATED_FIELDS {
+    for AnnotatedField { section, field, annotation } in ANNOTATED_FIELDS {
         let Some(mut value) = take(object, section, field) else { continue };
         match (field, &mut value) {
-            ("metrics" | "currentMetrics", Value::Array(metrics)) => {
-                let (number, amount) = if section == "spec" {
-                    (TARGET_CPU_FIELD, "target")
-                } else {
-                    (CURRENT_CPU_FIELD, "current")
-                };
-                let percent = metrics.iter().find_map(|metric| cpu_utilization(metric, amount));
-                field_mut(object, section)
-                    .extend(percent.map(|percent| (number.to_owned(), percent.clone())));
-                metrics.retain(|metric| cpu_utilization(metric, "target").is_none());
-                metric_sources(metrics).for_each(|(kind, source)| metric_to_v1(kind, source));
+            ("metrics", Value::Array(metrics)) => {
+                if let Some(percent) = metrics.iter().find_map(|metric| cpu_utilization(metric, "target")) {
+                    field_mut(object, section).insert(TARGET_CPU_FIELD.to_owned(), percent.clone());
+                }
+                metrics_to_v1(metrics);
+            }
+            ("currentMetrics", Value::Array(metrics)) => {
+                if let Some(percent) = metrics.iter().find_map(|metric| cpu_utilization(metric, "current")) {
+                    field_mut(object, section).insert(CURRENT_CPU_FIELD.to_owned(), percent.clone());
+                }
+                metrics_to_v1(metrics);
             }
             ("behavior", _) => recase_keys(&mut value, str::make_ascii_uppercase),
             _ => {}
         }
+
         if !value.is_null() && value != json!([]) {
             let metadata = map_mut(object).entry("metadata").or_insert(Value::Null);
-            field_mut(metadata, "annotations")
-                .insert(format!("{ANNOTATION_PREFIX}{name}"), value.to_string().into());
+            let key = format!("{ANNOTATION_PREFIX}{annotation}");
+            field_mut(metadata, "annotations").insert(key, value.to_string().into());
         }
     }
 }
 
+/// Converts a `v1` HPA to `v2`.
 pub(in crate::kinds) fn to_v2(object: &mut Value) {
-    for (section, field, name) in ANNOTATED_FIELDS {
-        let annotation = object
-            .get_mut("metadata")
-            .and_then(|metadata| take(metadata, "annotations", &format!("{ANNOTATION_PREFIX}{name}")));
-        let Some(mut value) =
-            annotation.and_then(|annotation| decode_embedded_json(annotation.as_str()?.as_bytes()).ok())
-        else {
-            continue;
-        };
+    for AnnotatedField { section, field, annotation } in ANNOTATED_FIELDS {
+        let Some(mut value) = take_annotation(object, annotation) else { continue };
         match (field, &mut value) {
-            ("metrics", Value::Array(all)) => {
-                metric_sources(all).for_each(|(kind, it)| metric_to_v2(kind, it, "target"))
-            }
-            ("currentMetrics", Value::Array(all)) => {
-                metric_sources(all).for_each(|(kind, it)| metric_to_v2(kind, it, "current"))
-            }
+            ("metrics", Value::Array(metrics)) => metrics_to_v2(metrics, "target"),
+            ("currentMetrics", Value::Array(metrics)) => metrics_to_v2(metrics, "current"),
             _ => recase_keys(&mut value, str::make_ascii_lowercase),
         }
         field_mut(object, section).insert(field.to_owned(), value);
     }
     cpu_utilization_to_metrics(object);
+
     // Annotations can hold arbitrary JSON, so normalize against the schema. They carry only the fields that
     // every supported Kubernetes version has.
     if let Some(schema) = builtin_schema(Level::V1_35, "autoscaling", "v2", "HorizontalPodAutoscaler") {
@@ -102,71 +127,110 @@ pub(in crate::kinds) fn to_v2(object: &mut Value) {
     }
 }
 
+/// Removes an annotation and returns its JSON. A conversion cannot fail, so a malformed annotation is dropped.
+fn take_annotation(object: &mut Value, name: &str) -> Option<Value> {
+    let annotation = take(object.get_mut("metadata")?, "annotations", &format!("{ANNOTATION_PREFIX}{name}"))?;
+    decode_embedded_json(annotation.as_str()?.as_bytes()).ok()
+}
+
 /// Converts the `v1` target and current CPU utilization to `v2` resource metrics.
 fn cpu_utilization_to_metrics(object: &mut Value) {
-    let metric =
-        |field: &str, amount: Value| json!({"type": "Resource", "resource": {"name": "cpu", field: amount}});
     if let Some(percent) = take(object, "spec", TARGET_CPU_FIELD) {
-        let mut all = object["spec"]["metrics"].as_array().cloned().unwrap_or_default();
-        all.push(metric("target", json!({"type": "Utilization", "averageUtilization": percent})));
-        field_mut(object, "spec").insert("metrics".to_owned(), all.into());
+        let target = json!({"type": "Utilization", "averageUtilization": percent});
+        let mut metrics = object["spec"]["metrics"].as_array().cloned().unwrap_or_default();
+        metrics.push(json!({"type": "Resource", "resource": {"name": "cpu", "target": target}}));
+        field_mut(object, "spec").insert("metrics".to_owned(), metrics.into());
     }
+
+    // The annotation of the current metrics includes the CPU utilization, so it takes precedence.
     if let Some(percent) = take(object, "status", CURRENT_CPU_FIELD) {
-        let only = metric("current", json!({"averageUtilization": percent}));
-        field_mut(object, "status").entry("currentMetrics").or_insert(json!([only]));
+        let current = json!({"averageUtilization": percent});
+        let metric = json!({"type": "Resource", "resource": {"name": "cpu", "current": current}});
+        field_mut(object, "status").entry("currentMetrics").or_insert(json!([metric]));
     }
 }
 
-fn cpu_utilization<'v>(metric: &'v Value, amount: &str) -> Option<&'v Value> {
-    metric["resource"][amount].get("averageUtilization").filter(|_| metric["resource"]["name"] == "cpu")
+/// Returns the percentage of a `v2` CPU metric. `value_field` is `target` in a spec and `current` in a status.
+fn cpu_utilization<'v>(metric: &'v Value, value_field: &str) -> Option<&'v Value> {
+    let resource = &metric["resource"];
+    if resource["name"] != "cpu" {
+        return None;
+    }
+    resource[value_field].get("averageUtilization")
 }
 
-fn take(holder: &mut Value, section: &str, field: &str) -> Option<Value> {
-    holder.get_mut(section)?.as_object_mut()?.remove(field)
+fn metrics_to_v1(metrics: &mut Vec<Value>) {
+    // The target CPU utilization has a field of its own in `v1`.
+    metrics.retain(|metric| cpu_utilization(metric, "target").is_none());
+
+    for (source_type, source) in metric_sources(metrics) {
+        for field in &METRIC_FIELDS {
+            if field.applies_to(source_type)
+                && let Some(value) = take(source, field.v2_parent, field.v2)
+            {
+                map_mut(source).insert(field.v1.to_owned(), value);
+            }
+        }
+
+        // In `v1`, `target` names the described object, so the `v2` field of that name has to go first.
+        map_mut(source).retain(|key, _| !matches!(key.as_str(), "metric" | "target" | "current"));
+        rename(map_mut(source), "describedObject", "target");
+    }
 }
 
+/// Converts metrics from their flat `v1` form. `value_field` is `target` in a spec and `current` in a status.
+fn metrics_to_v2(metrics: &mut [Value], value_field: &str) {
+    for (source_type, source) in metric_sources(metrics) {
+        rename(map_mut(source), "target", "describedObject");
+
+        for field in &METRIC_FIELDS {
+            if field.applies_to(source_type)
+                && (field.v2_parent == "metric" || field.v2_parent == value_field)
+                && let Some(value) = map_mut(source).remove(field.v1)
+            {
+                field_mut(source, field.v2_parent).insert(field.v2.to_owned(), value);
+            }
+        }
+
+        // `v1` has no type of target; it follows from the field that is set.
+        if let Some(Value::Object(target)) = source.get_mut("target") {
+            let target_type = if target.contains_key("averageUtilization") {
+                "Utilization"
+            } else if target.contains_key("averageValue") {
+                "AverageValue"
+            } else {
+                "Value"
+            };
+            target.insert("type".to_owned(), target_type.into());
+        }
+    }
+}
+
+/// Iterates over the sources in a list of metrics, each with its field name, such as `pods` or `external`.
 fn metric_sources(metrics: &mut [Value]) -> impl Iterator<Item = (&String, &mut Value)> {
     metrics.iter_mut().filter_map(Value::as_object_mut).flatten().filter(|(_, source)| source.is_object())
 }
 
-fn metric_to_v1(kind: &str, source: &mut Value) {
-    for (_, flat, section, field) in METRIC_FIELDS.into_iter().filter(|line| ["", kind].contains(&line.0)) {
-        if let Some(value) = take(source, section, field) {
-            map_mut(source).insert(flat.to_owned(), value);
-        }
-    }
-    map_mut(source).retain(|key, _| !matches!(key.as_str(), "metric" | "target" | "current"));
-    super::rename(map_mut(source), "describedObject", "target");
-}
-
-/// Converts a metric source from its flat `v1` form to `v2`. `amount` is `target` for a spec and `current`
-/// for a status.
-fn metric_to_v2(kind: &str, source: &mut Value, amount: &str) {
-    super::rename(map_mut(source), "target", "describedObject");
-    let lines = METRIC_FIELDS
-        .into_iter()
-        .filter(|line| ["", kind].contains(&line.0) && ["metric", amount].contains(&line.2));
-    for (_, flat, section, field) in lines {
-        if let Some(value) = map_mut(source).remove(flat) {
-            field_mut(source, section).insert(field.to_owned(), value);
-        }
-    }
-    if let Some(Value::Object(target)) = source.get_mut("target") {
-        let types = [("averageUtilization", "Utilization"), ("averageValue", "AverageValue")];
-        let ty = types.iter().find(|(field, _)| target.contains_key(*field)).map_or("Value", |(_, ty)| ty);
-        target.insert("type".to_owned(), ty.into());
-    }
+/// Removes and returns `object[parent][field]`.
+fn take(object: &mut Value, parent: &str, field: &str) -> Option<Value> {
+    object.get_mut(parent)?.as_object_mut()?.remove(field)
 }
 
 /// Changes the case of the first letter of every key: the `behavior` annotation uses Go's capitalized field names.
-fn recase_keys(value: &mut Value, case: fn(&mut str)) {
+fn recase_keys(value: &mut Value, change_case: fn(&mut str)) {
     match value {
-        Value::Array(list) => list.iter_mut().for_each(|element| recase_keys(element, case)),
+        Value::Array(items) => {
+            for item in items {
+                recase_keys(item, change_case);
+            }
+        }
         Value::Object(map) => {
-            for (mut key, mut inner) in std::mem::take(map) {
-                key.get_mut(..1).into_iter().for_each(case);
-                recase_keys(&mut inner, case);
-                map.insert(key, inner);
+            for (mut key, mut field) in std::mem::take(map) {
+                if let Some(first_letter) = key.get_mut(..1) {
+                    change_case(first_letter);
+                }
+                recase_keys(&mut field, change_case);
+                map.insert(key, field);
             }
         }
         _ => {}

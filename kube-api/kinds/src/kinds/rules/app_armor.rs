@@ -11,31 +11,39 @@ use crate::kinds::validate::annotations::{APP_ARMOR_ANNOTATION_PREFIX, app_armor
 
 /// Sets each container's missing `appArmorProfile` from its annotation, unless the pod-level profile is the same.
 pub(super) fn fields_from_annotations(pod: &mut Value) {
-    let annotations = pod.at("/metadata/annotations").and_then(Value::as_object).into_iter().flatten();
-    let profiles: BTreeMap<String, Value> = annotations
-        .filter_map(|(key, annotation)| {
-            Some((
-                key.strip_prefix(APP_ARMOR_ANNOTATION_PREFIX)?.to_owned(),
-                app_armor_profile_from_annotation(annotation.as_str()?)?,
-            ))
-        })
-        .collect();
+    let profiles = annotated_profiles(pod);
     if profiles.is_empty() || pod.at("/spec/os/name").is_some_and(|os| os == "windows") {
         return;
     }
+
     let pod_profile = pod.at("/spec/securityContext/appArmorProfile").cloned();
     let Some(spec) = pod.get_mut("spec") else { return };
     for list in CONTAINER_LISTS {
         for container in items(spec, list) {
-            let profile = profiles.get(container.get("name").and_then(Value::as_str).unwrap_or_default());
-            let Some(profile) = profile.filter(|profile| Some(*profile) != pod_profile.as_ref()) else {
-                continue;
-            };
-            if let Some(context) = object_at(container, &["securityContext"]) {
+            let name = container.get("name").and_then(Value::as_str).unwrap_or_default();
+            if let Some(profile) = profiles.get(name)
+                && Some(profile) != pod_profile.as_ref()
+                && let Some(context) = object_at(container, &["securityContext"])
+            {
                 context.entry("appArmorProfile").or_insert_with(|| profile.clone());
             }
         }
     }
+}
+
+/// Returns the profiles of a pod's valid AppArmor annotations, by container name.
+fn annotated_profiles(pod: &Value) -> BTreeMap<String, Value> {
+    let mut profiles = BTreeMap::new();
+    let Some(Value::Object(annotations)) = pod.at("/metadata/annotations") else { return profiles };
+
+    for (key, annotation) in annotations {
+        if let Some(container) = key.strip_prefix(APP_ARMOR_ANNOTATION_PREFIX)
+            && let Some(profile) = annotation.as_str().and_then(app_armor_profile_from_annotation)
+        {
+            profiles.insert(container.to_owned(), profile);
+        }
+    }
+    profiles
 }
 
 #[cfg(test)]

@@ -5,6 +5,8 @@ use serde_json::Value;
 
 use super::{BuiltinRules, object_at, pod, set_default, text, warnings};
 
+const DEFAULT_BACKOFF_LIMIT: i32 = 6;
+
 pub(super) fn job() -> BuiltinRules {
     BuiltinRules {
         set_defaults: default,
@@ -29,20 +31,23 @@ pub(super) fn cron_job() -> BuiltinRules {
 fn default(job: &mut Value) {
     pod::default_template(job, "/spec/template");
     let Some(spec) = job.get_mut("spec").and_then(Value::as_object_mut) else { return };
+
     // With neither `completions` nor `parallelism` set, the Job runs one pod. If only `parallelism` is set,
     // `completions` stays unset.
-    if spec.get("parallelism").is_none() {
+    if !spec.contains_key("parallelism") {
         spec.entry("completions").or_insert_with(|| 1.into());
         spec.insert("parallelism".to_owned(), 1.into());
     }
-    let given = |field: &str| spec.get(field).is_some();
-    let has_per_index_limit = given("backoffLimitPerIndex");
-    let has_failure_policy = given("podFailurePolicy");
-    // With `backoffLimitPerIndex` there is no overall backoff limit. With a `podFailurePolicy`, pods are
-    // replaced only once they have failed.
-    set_default(spec, "backoffLimit", if has_per_index_limit { i32::MAX } else { 6 });
-    let replacement = if has_failure_policy { "Failed" } else { "TerminatingOrFailed" };
+
+    // With `backoffLimitPerIndex` there is no overall backoff limit.
+    let backoff_limit =
+        if spec.contains_key("backoffLimitPerIndex") { i32::MAX } else { DEFAULT_BACKOFF_LIMIT };
+    set_default(spec, "backoffLimit", backoff_limit);
+
+    // With a `podFailurePolicy`, pods are replaced only once they have failed.
+    let replacement = if spec.contains_key("podFailurePolicy") { "Failed" } else { "TerminatingOrFailed" };
     spec.entry("podReplacementPolicy").or_insert_with(|| replacement.into());
+
     // A new Job without a selector copies its pod template's labels later, after the generated labels are
     // added to the template.
     if spec.contains_key("selector") {

@@ -1,7 +1,12 @@
 //! Cleans up incoming objects: drops fields that this API version does not use, and rounds quantities up to
 //! milli-units.
 
-use serde_json::Value;
+use kube_api_values::quantity::Quantity;
+use serde_json::{Map, Value};
+
+use FieldCleanupAction::{KeepOnly, Omit, Round};
+
+const NANOS_PER_MILLI: i128 = 1_000_000;
 
 /// A field path, which descends through lists, and the edit to apply to each object at that path.
 pub(super) type FieldNormalizationRule = (&'static [&'static str], FieldCleanupAction);
@@ -15,8 +20,6 @@ pub(super) enum FieldCleanupAction {
     /// Rounds the quantities in these resource lists up to milli-units.
     Round(&'static [&'static str]),
 }
-use FieldCleanupAction::{KeepOnly, Omit, Round};
-use kube_api_values::quantity::Quantity;
 
 const ROUND_RESOURCES: FieldCleanupAction = Round(&["limits", "requests"]);
 
@@ -49,33 +52,58 @@ pub(super) fn rules_for(group: &str, kind: &str) -> &'static [FieldNormalization
 }
 
 pub(super) fn apply(rules: &[FieldNormalizationRule], object: &mut Value) {
-    rules.iter().for_each(|(path, edit)| apply_at_path(object, path, *edit));
+    for (path, action) in rules {
+        apply_at_path(object, path, *action);
+    }
 }
 
-fn apply_at_path(value: &mut Value, path: &[&str], edit: FieldCleanupAction) {
-    match (value, path, edit) {
-        (Value::Array(list), ..) => list.iter_mut().for_each(|element| apply_at_path(element, path, edit)),
-        (value, [name, rest @ ..], _) => {
-            value.get_mut(*name).into_iter().for_each(|next| apply_at_path(next, rest, edit))
+fn apply_at_path(value: &mut Value, path: &[&str], action: FieldCleanupAction) {
+    match (value, path) {
+        (Value::Array(items), _) => {
+            for item in items {
+                apply_at_path(item, path, action);
+            }
         }
-        (Value::Object(map), [], Omit(names)) => names.iter().for_each(|name| _ = map.remove(*name)),
-        (Value::Object(map), [], KeepOnly(name)) => map.retain(|key, _| key == name),
-        (Value::Object(map), [], Round(names)) => {
-            let lists = map.iter_mut().filter(|(name, _)| names.contains(&name.as_str()));
-            lists
-                .filter_map(|(_, list)| list.as_object_mut())
-                .flat_map(|list| list.values_mut())
-                .for_each(round_up_to_millis);
+        (Value::Object(map), [name, rest @ ..]) => {
+            if let Some(field) = map.get_mut(*name) {
+                apply_at_path(field, rest, action);
+            }
         }
+        (Value::Object(map), []) => apply_action(map, action),
         _ => {}
     }
 }
 
+fn apply_action(map: &mut Map<String, Value>, action: FieldCleanupAction) {
+    match action {
+        Omit(names) => {
+            for name in names {
+                map.remove(*name);
+            }
+        }
+        KeepOnly(name) => map.retain(|key, _| key == name),
+        Round(names) => {
+            for (name, field) in map {
+                if names.contains(&name.as_str())
+                    && let Value::Object(resources) = field
+                {
+                    for quantity in resources.values_mut() {
+                        round_up_to_millis(quantity);
+                    }
+                }
+            }
+        }
+    }
+}
+
 fn round_up_to_millis(value: &mut Value) {
-    let sub_milli = value.as_str().filter(|amount| amount.ends_with(['u', 'n']));
-    if let Some(amount) =
-        sub_milli.and_then(|amount| amount.parse::<Quantity>().ok()).filter(|amount| amount.nanos() > 0)
+    // Only quantities in micro- or nano-units are parsed, which spares nearly all of them.
+    if let Some(text) = value.as_str()
+        && text.ends_with(['u', 'n'])
+        && let Ok(quantity) = text.parse::<Quantity>()
+        && quantity.nanos() > 0
     {
-        *value = amount.with_nanos(i128::from(amount.millis()) * 1_000_000).to_string().into();
+        let rounded = quantity.with_nanos(i128::from(quantity.millis()) * NANOS_PER_MILLI);
+        *value = rounded.to_string().into();
     }
 }

@@ -11,10 +11,12 @@ const LABEL_KEY_FIELDS: [(&str, &str); 2] = [("matchLabelKeys", "In"), ("mismatc
 
 /// Merges the label keys of every pod affinity term and topology spread constraint into its selector.
 pub(super) fn merge_into_selectors(pod: &mut Value) {
+    // Most pods have no terms, and need no copy of their labels.
     let spec = pod.get("spec").unwrap_or(&Value::Null);
     if spec.get("affinity").is_none() && spec.get("topologySpreadConstraints").is_none() {
         return;
     }
+
     let labels = pod.at("/metadata/labels").cloned().unwrap_or_default();
     let Some(spec) = pod.get_mut("spec") else { return };
     for kind in ["/affinity/podAffinity", "/affinity/podAntiAffinity"] {
@@ -38,12 +40,14 @@ pub(super) fn merge_into_selectors(pod: &mut Value) {
 fn merge_into_term(term: &mut Value, labels: &Value) {
     let mut requirements = Vec::new();
     for (field, operator) in LABEL_KEY_FIELDS {
-        let keys = term.get(field).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
-        requirements.extend(keys.filter_map(|key| {
-            let value = labels.get(key)?;
-            Some(json!({"key": key, "operator": operator, "values": [value]}))
-        }));
+        let Some(Value::Array(keys)) = term.get(field) else { continue };
+        for key in keys.iter().filter_map(Value::as_str) {
+            if let Some(value) = labels.get(key) {
+                requirements.push(json!({"key": key, "operator": operator, "values": [value]}));
+            }
+        }
     }
+
     let Some(Value::Object(selector)) = term.get_mut("labelSelector") else { return };
     if requirements.is_empty() {
         return;

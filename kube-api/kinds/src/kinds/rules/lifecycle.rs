@@ -44,40 +44,35 @@ const RETURNS_DELETED_OBJECT: KindsByGroup = &[
     ("storage.k8s.io", "CSIDriver CSINode StorageClass VolumeAttachment VolumeAttributesClass"),
 ];
 
-/// The kinds that keep their status on create: kubelets report a node's status when they register it.
-const KEEPS_STATUS_ON_CREATE: KindsByGroup = &[("", "Node")];
-const EXPIRES: KindsByGroup = &[("", "Event"), ("events.k8s.io", "Event")];
-/// The kinds that get the CRD cleanup finalizer, so that their custom resources are deleted first.
-const HAS_CLEANUP_FINALIZER: KindsByGroup = &[("apiextensions.k8s.io", "CustomResourceDefinition")];
-const ALLOCATES_IPS_AND_PORTS: KindsByGroup = &[("", "Service")];
-const CACHED_BY_PROXIES: KindsByGroup = &[("", "Service"), ("discovery.k8s.io", "EndpointSlice")];
-const ORPHANS_BY_DEFAULT: KindsByGroup = &[("", "ReplicationController"), ("batch", "Job")];
-/// The kinds whose generation is also incremented by changes to this metadata field.
-const GENERATION_METADATA_FIELDS: [(KindsByGroup, &str); 2] =
-    [(&[("apps", "Deployment")], "annotations"), (&[("discovery.k8s.io", "EndpointSlice")], "labels")];
-const SPEC_FINALIZERS: KindsByGroup = &[("", "Namespace")];
-
 pub(super) fn lifecycle(group: &str, kind: &str) -> Lifecycle {
-    let is_in = |names: KindsByGroup| {
-        names.iter().any(|(of, kinds)| *of == group && kinds.split_whitespace().any(|name| name == kind))
-    };
-    Lifecycle {
-        expires: is_in(EXPIRES),
-        create_on_update: is_in(CREATED_ON_UPDATE),
-        unconditional_update: !is_in(REQUIRES_RESOURCE_VERSION),
-        keeps_status: is_in(KEEPS_STATUS_ON_CREATE),
-        returns_deleted: is_in(RETURNS_DELETED_OBJECT),
-        spec_finalizers: is_in(SPEC_FINALIZERS),
-        allocates_ips_and_ports: is_in(ALLOCATES_IPS_AND_PORTS),
-        is_cached_by_proxies: is_in(CACHED_BY_PROXIES),
-        generation_metadata_field: GENERATION_METADATA_FIELDS
-            .into_iter()
-            .find(|(names, _)| is_in(names))
-            .map(|(_, key)| key),
-        orphans_by_default: is_in(ORPHANS_BY_DEFAULT),
-        cleanup: is_in(HAS_CLEANUP_FINALIZER).then_some(crate::crd::CLEANUP_FINALIZER),
+    let base = Lifecycle {
+        create_on_update: contains(CREATED_ON_UPDATE, group, kind),
+        unconditional_update: !contains(REQUIRES_RESOURCE_VERSION, group, kind),
+        returns_deleted: contains(RETURNS_DELETED_OBJECT, group, kind),
         ..Lifecycle::DEFAULT
+    };
+
+    match (group, kind) {
+        ("" | "events.k8s.io", "Event") => Lifecycle { expires: true, ..base },
+        ("", "Namespace") => Lifecycle { spec_finalizers: true, ..base },
+        // Kubelets report a node's status when they register it.
+        ("", "Node") => Lifecycle { keeps_status: true, ..base },
+        ("", "ReplicationController") | ("batch", "Job") => Lifecycle { orphans_by_default: true, ..base },
+        ("", "Service") => Lifecycle { allocates_ips_and_ports: true, is_cached_by_proxies: true, ..base },
+        // A CRD's custom resources are deleted before it.
+        ("apiextensions.k8s.io", "CustomResourceDefinition") => {
+            Lifecycle { cleanup: Some(crate::crd::CLEANUP_FINALIZER), ..base }
+        }
+        ("apps", "Deployment") => Lifecycle { generation_metadata_field: Some("annotations"), ..base },
+        ("discovery.k8s.io", "EndpointSlice") => {
+            Lifecycle { is_cached_by_proxies: true, generation_metadata_field: Some("labels"), ..base }
+        }
+        _ => base,
     }
+}
+
+fn contains(table: KindsByGroup, group: &str, kind: &str) -> bool {
+    table.iter().any(|(listed, kinds)| *listed == group && kinds.split_whitespace().any(|name| name == kind))
 }
 
 /// Returns a pod's default deletion grace period in seconds; `None` if the pod is unscheduled or has finished.

@@ -24,13 +24,14 @@ use std::sync::Arc;
 use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::gates::BehaviorGates;
+use kube_api_schema::object::{list, text};
 use kube_api_schema::schema::SchemaRef;
 use serde_json::Value;
 
 use super::validate::tables::KindValidator;
 use super::{KindRules, Lifecycle, convert};
 use defaults::DefaultingRules;
-use fields::{list, object_at, restore, set_default, sync_singular_and_plural, text};
+use fields::{object_at, restore, set_default, sync_singular_and_plural};
 pub(super) use pod::qos_class;
 
 /// [`KindRules`] built from hook functions. Each kind overrides only the hooks that it needs.
@@ -144,20 +145,20 @@ impl KindRules for BuiltinRules {
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
-        let mut found = self.checks.validate_update(new, old);
-        if !found.is_empty() {
-            // Apply defaults to the old object too: it may predate a default, and adding that default is not
-            // a change.
-            let mut old = old.clone();
-            self.default(&mut old);
-            let errors_after_defaulting = self.checks.validate_update(new, &old);
-            found.retain(|error| {
-                errors_after_defaulting
-                    .iter()
-                    .any(|other| (other.kind, &other.path) == (error.kind, &error.path))
-            });
+        let mut errors = self.checks.validate_update(new, old);
+        if errors.is_empty() {
+            return errors;
         }
-        found
+
+        // Apply defaults to the old object too: it may predate a default, and adding that default is not
+        // a change.
+        let mut old = old.clone();
+        self.default(&mut old);
+        let recurring = self.checks.validate_update(new, &old);
+        errors.retain(|error| {
+            recurring.iter().any(|other| other.kind == error.kind && other.path == error.path)
+        });
+        errors
     }
 
     fn warnings(&self, object: &Value) -> Vec<String> {

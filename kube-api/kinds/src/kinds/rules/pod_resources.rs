@@ -65,8 +65,10 @@ fn default_requests(spec: &mut Value) {
 fn default_limits(spec: &mut Value) {
     let totals = of_containers(spec, "limits");
     for (name, request) in amounts(&spec["resources"]["requests"]) {
-        let is_limited = is_shared(&name) && every_container_limits(spec, &name);
-        if let Some(total) = totals.get(&name).filter(|_| is_limited) {
+        if is_shared(&name)
+            && every_container_limits(spec, &name)
+            && let Some(total) = totals.get(&name)
+        {
             set_default(spec, "limits", name, request.max(*total).to_string().into());
         }
     }
@@ -81,6 +83,7 @@ fn is_hugepages(name: &str) -> bool {
     name.starts_with("hugepages-")
 }
 
+/// Returns the pod-level `requests` or `limits`.
 fn given(spec: &Value, field: &str) -> Map<String, Value> {
     spec.field("resources").and_then(|resources| resources[field].as_object()).cloned().unwrap_or_default()
 }

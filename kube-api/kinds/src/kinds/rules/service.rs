@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
 
-use super::{BuiltinRules, list, object_at, text, warnings};
+use super::pod::items;
+use super::{BuiltinRules, list, object_at, set_default, text, warnings};
 use crate::kinds::service_needs;
 
 pub(super) fn rules() -> BuiltinRules {
@@ -19,29 +20,26 @@ pub(super) fn rules() -> BuiltinRules {
 }
 
 fn default(service: &mut Value) {
-    for port in service.pointer_mut("/spec/ports").and_then(Value::as_array_mut).into_iter().flatten() {
-        let number = port.get("port").cloned();
-        if let (Value::Object(port), Some(number)) = (port, number)
-            && port.get("targetPort").is_none_or(|t| t.is_null() || t == "" || t == 0)
+    if service.get("spec").is_some_and(service_needs::is_load_balancer) {
+        default_ip_modes(service);
+    }
+
+    let Some(spec) = service.get_mut("spec") else { return };
+    for port in items(spec, "ports") {
+        if let Value::Object(port) = port
+            && port.get("targetPort").is_none_or(|target| target.is_null() || target == "" || target == 0)
+            && let Some(number) = port.get("port").cloned()
         {
             port.insert("targetPort".to_owned(), number);
         }
     }
-    if service.get("spec").is_some_and(service_needs::is_load_balancer) {
-        let ingress = service.pointer_mut("/status/loadBalancer/ingress").and_then(Value::as_array_mut);
-        for ingress in ingress.into_iter().flatten().filter(|ingress| !text(ingress, "/ip").is_empty()) {
-            if let Value::Object(ingress) = ingress {
-                super::set_default(ingress, "ipMode", "VIP");
-            }
-        }
-    }
-    let Some(spec) = service.get_mut("spec") else { return };
-    let external = service_needs::needs_external_traffic_policy(spec);
+
+    let is_external = service_needs::needs_external_traffic_policy(spec);
     let has_no_affinity = text(spec, "/sessionAffinity") == "None";
     let is_external_name = !service_needs::needs_cluster_ip(spec);
     let Value::Object(spec) = spec else { return };
-    if external {
-        super::set_default(spec, "externalTrafficPolicy", "Cluster");
+    if is_external {
+        set_default(spec, "externalTrafficPolicy", "Cluster");
     }
     if has_no_affinity {
         spec.remove("sessionAffinityConfig");
@@ -51,17 +49,35 @@ fn default(service: &mut Value) {
     }
 }
 
+/// Defaults the `ipMode` of each load balancer ingress point that has an IP.
+fn default_ip_modes(service: &mut Value) {
+    let Some(Value::Array(points)) = service.pointer_mut("/status/loadBalancer/ingress") else { return };
+    for ingress in points {
+        if !text(ingress, "/ip").is_empty()
+            && let Value::Object(ingress) = ingress
+        {
+            set_default(ingress, "ipMode", "VIP");
+        }
+    }
+}
+
 /// Resets a new Service's load balancer status, and copies `clusterIP` to `clusterIPs` for older clients.
 /// Allocation happens later.
 fn prepare_create(service: &mut Value) {
     if let Value::Object(map) = &mut *service {
         map.insert("status".to_owned(), json!({"loadBalancer": {}}));
     }
+
     let Some(spec) = object_at(service, &["spec"]) else { return };
-    let address = spec.get("clusterIP").filter(|address| !is_zero_value(address)).cloned();
-    if let (Some(address), true) = (address, is_absent(spec, "clusterIPs")) {
+    if is_absent(spec, "clusterIPs")
+        && let Some(address) = non_zero(spec.get("clusterIP")).cloned()
+    {
         spec.insert("clusterIPs".to_owned(), json!([address]));
     }
+}
+
+fn non_zero(value: Option<&Value>) -> Option<&Value> {
+    value.filter(|value| !is_zero_value(value))
 }
 
 /// Whether a value is `null` or a zero value, which counts as unset.
@@ -80,8 +96,7 @@ fn is_absent(map: &Map<String, Value>, key: &str) -> bool {
 }
 
 fn is_unchanged(new_spec: &Map<String, Value>, old_spec: &Value, key: &str) -> bool {
-    let given = |value: Option<&Value>| value.filter(|value| !is_zero_value(value)).cloned();
-    given(new_spec.get(key)) == given(old_spec.get(key))
+    non_zero(new_spec.get(key)) == non_zero(old_spec.get(key))
 }
 
 fn prepare_update(new: &mut Value, old: &Value) {
@@ -99,46 +114,63 @@ fn prepare_update(new: &mut Value, old: &Value) {
 /// Copies the allocated IPs and ports that an update omits from the old spec, so that the same manifest can
 /// be applied again.
 fn keep_allocated_values(new_spec: &mut Value, old_spec: &Value) {
-    let both = |needed: fn(&Value) -> bool| needed(new_spec) && needed(old_spec);
-    let fields: [(bool, &[&str]); 2] = [
-        (both(service_needs::needs_cluster_ip), &["clusterIP", "clusterIPs"]),
-        (both(service_needs::needs_health_check_node_port), &["healthCheckNodePort"]),
-    ];
-    let ports = both(service_needs::allocates_node_ports);
-    let Value::Object(new_spec) = new_spec else { return };
-    for key in fields.into_iter().filter(|(kept, _)| *kept).flat_map(|(_, keys)| keys) {
-        if let (true, Some(value)) = (is_absent(new_spec, key), old_spec.get(*key)) {
-            new_spec.insert((*key).to_owned(), value.clone());
-        }
+    let both = |predicate: ServiceSpecPredicate| predicate(new_spec) && predicate(old_spec);
+    let keeps_cluster_ip = both(service_needs::needs_cluster_ip);
+    let keeps_health_check_port = both(service_needs::needs_health_check_node_port);
+    if both(service_needs::allocates_node_ports) {
+        keep_node_ports(new_spec, old_spec);
     }
+
+    let Value::Object(new_spec) = new_spec else { return };
+    if keeps_cluster_ip {
+        keep_if_absent(new_spec, old_spec, "clusterIP");
+        keep_if_absent(new_spec, old_spec, "clusterIPs");
+    }
+    if keeps_health_check_port {
+        keep_if_absent(new_spec, old_spec, "healthCheckNodePort");
+    }
+
     // An older client changes only `clusterIP`, so update `clusterIPs` to match.
     if !is_unchanged(new_spec, old_spec, "clusterIP") && is_unchanged(new_spec, old_spec, "clusterIPs") {
-        match new_spec.get("clusterIP").filter(|address| !is_zero_value(address)).cloned() {
-            Some(address) => _ = new_spec.insert("clusterIPs".to_owned(), json!([address])),
-            None => _ = new_spec.remove("clusterIPs"),
-        }
+        match non_zero(new_spec.get("clusterIP")).cloned() {
+            Some(address) => new_spec.insert("clusterIPs".to_owned(), json!([address])),
+            None => new_spec.remove("clusterIPs"),
+        };
     }
-    if ports {
-        keep_node_ports(new_spec, old_spec);
+}
+
+fn keep_if_absent(new_spec: &mut Map<String, Value>, old_spec: &Value, key: &str) {
+    if is_absent(new_spec, key)
+        && let Some(value) = old_spec.get(key)
+    {
+        new_spec.insert(key.to_owned(), value.clone());
     }
 }
 
 /// Copies omitted node ports from the old ports with the same name, unless another port already uses the number.
-fn keep_node_ports(spec: &mut Map<String, Value>, old_spec: &Value) {
-    let node_port = |port: &Value| port.get("nodePort").and_then(Value::as_u64).filter(|port| *port != 0);
-    let new_spec = spec.get("ports").map(|ports| list(ports, "")).unwrap_or_default();
-    let used: BTreeSet<u64> = new_spec.iter().filter_map(node_port).collect();
-    let before = list(old_spec, "/ports").iter();
-    let old_node_port: BTreeMap<&str, u64> =
-        before.filter_map(|port| Some((text(port, "/name"), node_port(port)?))).collect();
-    let ports = spec.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten();
-    for port in ports.filter(|port| node_port(port).is_none()) {
-        if let Some(old_node_port) =
-            old_node_port.get(text(port, "/name")).filter(|old_node_port| !used.contains(*old_node_port))
+fn keep_node_ports(new_spec: &mut Value, old_spec: &Value) {
+    let used = node_ports(new_spec);
+    let old_by_name: BTreeMap<&str, u64> = list(old_spec, "/ports")
+        .iter()
+        .filter_map(|port| Some((text(port, "/name"), node_port(port)?)))
+        .collect();
+
+    for port in items(new_spec, "ports") {
+        if node_port(port).is_none()
+            && let Some(&number) = old_by_name.get(text(port, "/name"))
+            && !used.contains(&number)
         {
-            port["nodePort"] = (*old_node_port).into();
+            port["nodePort"] = number.into();
         }
     }
+}
+
+fn node_port(port: &Value) -> Option<u64> {
+    port["nodePort"].as_u64().filter(|number| *number != 0)
+}
+
+fn node_ports(spec: &Value) -> BTreeSet<u64> {
+    list(spec, "/ports").iter().filter_map(node_port).collect()
 }
 
 /// A predicate on a Service spec: whether the Service needs a field.
@@ -167,16 +199,14 @@ fn drop_type_dependent_fields(new_spec: &mut Value, old_spec: &Value) {
             new_spec.retain(|key, _| !fields.contains(&key.as_str()));
         }
     }
-    let ports = |spec: &Value| -> BTreeSet<u64> {
-        let ports = list(spec, "/ports").iter().filter_map(|port| port.get("nodePort")?.as_u64());
-        ports.filter(|port| *port != 0).collect()
-    };
+
     if service_needs::needs_node_ports(old_spec)
         && !service_needs::needs_node_ports(new_spec)
-        && ports(new_spec).is_subset(&ports(old_spec))
+        && node_ports(new_spec).is_subset(&node_ports(old_spec))
     {
-        let ports = new_spec.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten();
-        ports.filter_map(Value::as_object_mut).for_each(|port| _ = port.remove("nodePort"));
+        for port in items(new_spec, "ports").filter_map(Value::as_object_mut) {
+            port.remove("nodePort");
+        }
     }
 }
 

@@ -40,6 +40,15 @@ fn namespace_create(namespace: &mut Value) {
     }
 }
 
+/// Restores `spec.finalizers`, which only the `finalize` subresource may change.
+fn namespace_update(new: &mut Value, old: &Value) {
+    let Some(spec) = object_at(new, &["spec"]) else { return };
+    match old.at("/spec/finalizers") {
+        Some(finalizers) => spec.insert("finalizers".to_owned(), finalizers.clone()),
+        None => spec.remove("finalizers"),
+    };
+}
+
 pub(super) fn persistent_volume() -> BuiltinRules {
     BuiltinRules {
         on_create: persistent_volume_create,
@@ -89,39 +98,37 @@ fn persistent_volume_claim_create(claim: &mut Value) {
 fn sync_data_sources(claim: &mut Value, old: Option<&Value>) {
     const NAMES: [&str; 2] = ["dataSource", "dataSourceRef"];
     let Some(Value::Object(spec)) = claim.get_mut("spec") else { return };
+
     // If neither `dataSource` nor `dataSourceRef` changes, keep both as stored, even if only one is set.
     if old.is_some_and(|old| NAMES.iter().all(|name| spec.get(*name) == old.get(*name))) {
         return;
     }
-    let is_supported = |source: &Value| {
-        matches!(
-            (text(source, "/apiGroup"), text(source, "/kind")),
-            ("", "PersistentVolumeClaim") | ("snapshot.storage.k8s.io", "VolumeSnapshot")
-        )
-    };
+
     let had_source = old.is_some_and(|old| NAMES.iter().any(|name| old.get(*name).is_some()));
     if !had_source
         && !spec.contains_key("dataSourceRef")
-        && spec.get("dataSource").is_some_and(|source| !is_supported(source))
+        && spec.get("dataSource").is_some_and(|source| !is_supported_data_source(source))
     {
         spec.remove("dataSource");
     }
-    match NAMES.map(|name| spec.get(name).cloned()) {
-        [Some(source), None] => _ = spec.insert("dataSourceRef".to_owned(), source),
-        [None, Some(source)] if text(&source, "/namespace").is_empty() => {
+
+    match (spec.get("dataSource").cloned(), spec.get("dataSourceRef").cloned()) {
+        (Some(source), None) => {
+            spec.insert("dataSourceRef".to_owned(), source);
+        }
+        // `dataSource` cannot refer to another namespace.
+        (None, Some(source)) if text(&source, "/namespace").is_empty() => {
             spec.insert("dataSource".to_owned(), source);
         }
         _ => {}
     }
 }
 
-/// Restores `spec.finalizers`, which only the `finalize` subresource may change.
-fn namespace_update(new: &mut Value, old: &Value) {
-    let Some(spec) = object_at(new, &["spec"]) else { return };
-    match old.at("/spec/finalizers") {
-        Some(finalizers) => spec.insert("finalizers".to_owned(), finalizers.clone()),
-        None => spec.remove("finalizers"),
-    };
+fn is_supported_data_source(source: &Value) -> bool {
+    matches!(
+        (text(source, "/apiGroup"), text(source, "/kind")),
+        ("", "PersistentVolumeClaim") | ("snapshot.storage.k8s.io", "VolumeSnapshot")
+    )
 }
 
 pub(super) fn node() -> BuiltinRules {
@@ -130,11 +137,15 @@ pub(super) fn node() -> BuiltinRules {
 
 /// Syncs a Node's `podCIDR` with `podCIDRs`, and defaults `allocatable` to `capacity`.
 fn node_default(node: &mut Value) {
-    super::sync_singular_and_plural(node.get_mut("spec"), ("podCIDR", "podCIDRs"), None);
-    let capacity =
-        node["status"].get("capacity").filter(|_| node["status"]["allocatable"].is_null()).cloned();
-    if let (Some(capacity), Some(Value::Object(status))) = (capacity, node.get_mut("status")) {
-        status.entry("allocatable").or_insert(capacity);
+    if let Some(Value::Object(spec)) = node.get_mut("spec") {
+        super::sync_singular_and_plural(spec, "podCIDR", "podCIDRs", None);
+    }
+
+    if let Some(Value::Object(status)) = node.get_mut("status")
+        && !status.contains_key("allocatable")
+        && let Some(capacity) = status.get("capacity").cloned()
+    {
+        status.insert("allocatable".to_owned(), capacity);
     }
 }
 
@@ -145,15 +156,21 @@ pub(super) fn limit_range() -> BuiltinRules {
 /// Defaults a container limit's `default` from `max`, and its `defaultRequest` from `default` or
 /// else `min`.
 fn limit_range_default(range: &mut Value) {
-    let items = range.pointer_mut("/spec/limits").and_then(Value::as_array_mut);
-    for item in items.into_iter().flatten().filter(|item| item["type"] == "Container") {
-        for (field, from) in [("default", "max"), ("defaultRequest", "default"), ("defaultRequest", "min")] {
-            let Some(Value::Object(amounts)) = item.get(from).cloned() else { continue };
-            let Some(defaults) = object_at(item, &[field]) else { continue };
-            for (name, amount) in amounts {
-                defaults.entry(name).or_insert(amount);
-            }
+    let Some(Value::Array(limits)) = range.pointer_mut("/spec/limits") else { return };
+    for limit in limits {
+        if limit.get("type").is_some_and(|ty| ty == "Container") {
+            copy_missing_resources(limit, "max", "default");
+            copy_missing_resources(limit, "default", "defaultRequest");
+            copy_missing_resources(limit, "min", "defaultRequest");
         }
+    }
+}
+
+fn copy_missing_resources(limit: &mut Value, from: &str, to: &str) {
+    let Some(Value::Object(amounts)) = limit.get(from).cloned() else { return };
+    let Some(defaults) = object_at(limit, &[to]) else { return };
+    for (name, amount) in amounts {
+        defaults.entry(name).or_insert(amount);
     }
 }
 
@@ -198,9 +215,11 @@ pub(super) fn role_binding() -> BuiltinRules {
 /// Defaults the `apiGroup` of User and Group subjects to the RBAC group. ServiceAccount subjects stay in the
 /// core group.
 fn role_binding_default(binding: &mut Value) {
-    for subject in binding.get_mut("subjects").and_then(Value::as_array_mut).into_iter().flatten() {
-        let is_user_or_group = matches!(text(subject, "/kind"), "User" | "Group");
-        if let (true, Value::Object(subject)) = (is_user_or_group, subject) {
+    let Some(Value::Array(subjects)) = binding.get_mut("subjects") else { return };
+    for subject in subjects {
+        if matches!(text(subject, "/kind"), "User" | "Group")
+            && let Value::Object(subject) = subject
+        {
             set_default(subject, "apiGroup", "rbac.authorization.k8s.io");
         }
     }

@@ -52,31 +52,33 @@ fn template_generation(set: &Value) -> i64 {
 }
 
 fn update_template_generation(new: &mut Value, old: &Value) {
-    let changed = new.at("/spec/template") != old.at("/spec/template");
-    set_template_generation(new, template_generation(old).saturating_add(i64::from(changed)));
+    let mut generation = template_generation(old);
+    if new.at("/spec/template") != old.at("/spec/template") {
+        generation = generation.saturating_add(1);
+    }
+    set_template_generation(new, generation);
 }
 
 pub(super) fn replication_controller() -> BuiltinRules {
-    BuiltinRules {
-        set_defaults: default_replication_controller,
-        pod_pointer: "/spec/template",
-        warnings: warnings::workload,
-        spec_warnings: Some(warnings::workload_spec),
-        ..BuiltinRules::NONE
-    }
+    BuiltinRules { set_defaults: default_replication_controller, ..with_template() }
 }
 
 /// Defaults a ReplicationController's selector and labels to its template's labels.
 fn default_replication_controller(object: &mut Value) {
     default_template(object);
-    let Some(labels) = object.at("/spec/template/metadata/labels").filter(|l| l.is_object()).cloned() else {
+
+    let Some(labels @ Value::Object(_)) = object.at("/spec/template/metadata/labels").cloned() else {
         return;
     };
-    for (path, key) in [("spec", "selector"), ("metadata", "labels")] {
-        if let Some(map) = super::object_at(object, &[path])
-            && map.get(key).and_then(Value::as_object).is_none_or(serde_json::Map::is_empty)
-        {
-            map.insert(key.to_owned(), labels.clone());
-        }
+    default_map(object, "spec", "selector", &labels);
+    default_map(object, "metadata", "labels", &labels);
+}
+
+/// Sets a map in `spec` or `metadata` if it is absent or empty.
+fn default_map(object: &mut Value, section: &str, key: &str, default: &Value) {
+    if let Some(section) = super::object_at(object, &[section])
+        && section.get(key).and_then(Value::as_object).is_none_or(serde_json::Map::is_empty)
+    {
+        section.insert(key.to_owned(), default.clone());
     }
 }

@@ -65,25 +65,30 @@ impl DefaultingRules {
     /// Parses rules. Malformed lines are skipped; a test checks that the table has none.
     fn parse<'l>(lines: impl Iterator<Item = &'l str>) -> Self {
         let mut all = Self::NONE;
-        let rules = lines.flat_map(expand_braces).filter_map(|line| parse_rule(&line));
-        rules.for_each(|(steps, fill)| all.add(&steps, fill));
+        for line in lines.flat_map(expand_braces) {
+            if let Some((steps, default)) = parse_rule(&line) {
+                all.add(&steps, default);
+            }
+        }
         all
     }
 
     /// Appends a defaulting rule. It is merged into an earlier rule with the same path prefix only if all
     /// rules in between affect other fields.
-    fn add(&mut self, steps: &[DefaultingPathStep], fill: FieldDefault) {
-        let Some((step, rest)) = steps.split_first() else { return self.0.push(DefaultingRule::Set(fill)) };
-        let is_independent =
-            |rule: &DefaultingRule| rule.field().zip(step.field()).is_some_and(|(one, other)| one != other);
-        match self.0.iter_mut().rfind(|rule| !is_independent(rule)) {
+    fn add(&mut self, steps: &[DefaultingPathStep], default: FieldDefault) {
+        let Some((step, rest)) = steps.split_first() else {
+            self.0.push(DefaultingRule::Set(default));
+            return;
+        };
+
+        match self.0.iter_mut().rfind(|rule| rule.may_affect(step)) {
             // `(field=value)` steps are not merged, because each defaulting rule must evaluate its condition anew.
             Some(DefaultingRule::Nested(existing, nested)) if existing == step && step.field().is_some() => {
-                nested.add(rest, fill)
+                nested.add(rest, default)
             }
             _ => {
                 let mut nested = Self::NONE;
-                nested.add(rest, fill);
+                nested.add(rest, default);
                 self.0.push(DefaultingRule::Nested(step.clone(), nested));
             }
         }
@@ -92,7 +97,13 @@ impl DefaultingRules {
     /// Applies every rule, in order.
     pub(super) fn apply(&self, object: &mut Value) {
         if let Value::Object(map) = object {
-            self.0.iter().for_each(|rule| rule.apply(map));
+            self.apply_to_map(map);
+        }
+    }
+
+    fn apply_to_map(&self, map: &mut Map<String, Value>) {
+        for rule in &self.0 {
+            rule.apply(map);
         }
     }
 }
@@ -110,8 +121,17 @@ impl DefaultingPathStep {
 impl DefaultingRule {
     fn field(&self) -> Option<&str> {
         match self {
-            Self::Set(fill) => Some(&fill.field),
+            Self::Set(default) => Some(&default.field),
             Self::Nested(step, _) => step.field(),
+        }
+    }
+
+    /// Whether this rule and `step` may access the same field, so that their order matters.
+    fn may_affect(&self, step: &DefaultingPathStep) -> bool {
+        match (self.field(), step.field()) {
+            (Some(field), Some(other)) => field == other,
+            // The rules under a condition can access any field.
+            _ => true,
         }
     }
 
@@ -119,7 +139,9 @@ impl DefaultingRule {
         match self {
             Self::Set(rule) => set_if_unset(rule, map),
             Self::Nested(DefaultingPathStep::Descend(name), nested) => {
-                map.get_mut(map_key(name)).into_iter().for_each(|next| nested.apply(next))
+                if let Some(next) = map.get_mut(map_key(name)) {
+                    nested.apply(next);
+                }
             }
             Self::Nested(DefaultingPathStep::DescendOrCreate(name), nested) => {
                 if !map.contains_key(name) && !spend(MemoryCost::key(map.len(), name.len())) {
@@ -132,15 +154,15 @@ impl DefaultingRule {
                 nested.apply(next);
             }
             Self::Nested(DefaultingPathStep::EachItem(name), nested) => {
-                map.get_mut(map_key(name))
-                    .and_then(Value::as_array_mut)
-                    .into_iter()
-                    .flatten()
-                    .for_each(|item| nested.apply(item));
+                if let Some(Value::Array(items)) = map.get_mut(map_key(name)) {
+                    for item in items {
+                        nested.apply(item);
+                    }
+                }
             }
             Self::Nested(DefaultingPathStep::IfEquals(field, value), nested) => {
                 if map.get(map_key(field)).and_then(Value::as_str).unwrap_or_default() == value.as_str() {
-                    nested.0.iter().for_each(|rule| rule.apply(map));
+                    nested.apply_to_map(map);
                 }
             }
         }

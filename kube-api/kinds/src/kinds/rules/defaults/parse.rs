@@ -1,43 +1,48 @@
-//! Parses the lines of `defaults.txt`.
+//! Parses the lines of `defaults.txt`, whose syntax the [parent module](super) describes.
 
 use super::{DefaultingPathStep, FieldDefault};
 
 /// Expands each `{a,b}` in a rule's path into one line per alternative.
 pub(super) fn expand_braces(line: &str) -> Vec<String> {
-    let parts =
-        line.split_once('{').and_then(|(a, rest)| rest.split_once('}').map(|(names, b)| (a, names, b)));
-    match parts {
-        Some((before, names, after)) if !before.contains("= ") => {
-            names.split(',').flat_map(|name| expand_braces(&format!("{before}{name}{after}"))).collect()
-        }
-        _ => vec![line.to_owned()],
+    // A brace after the `=` belongs to the JSON value.
+    if let Some((before, rest)) = line.split_once('{')
+        && !before.contains("= ")
+        && let Some((names, after)) = rest.split_once('}')
+    {
+        return names.split(',').flat_map(|name| expand_braces(&format!("{before}{name}{after}"))).collect();
     }
+    vec![line.to_owned()]
 }
 
+/// Parses a rule into the steps to the parent object and the default to set there; `None` if it is malformed.
 pub(super) fn parse_rule(line: &str) -> Option<(Vec<DefaultingPathStep>, FieldDefault)> {
     let (path, value) = line.split_once("= ")?;
-    let (path, zero_is_unset) = path.strip_suffix('~').map_or((path, false), |path| (path, true));
-    let path = path.trim();
-    let (steps, field) = path.rsplit_once('.').unwrap_or(("", path));
     let value = serde_json::from_str(value.trim()).ok()?;
-    let steps = steps.split('.').filter(|s| !s.is_empty()).flat_map(parse_steps).collect();
+    let zero_is_unset = path.ends_with('~');
+    let path = path.trim_suffix('~').trim();
+
+    let (parents, field) = path.rsplit_once('.').unwrap_or(("", path));
+    let steps = parents.split('.').flat_map(parse_segment).collect();
     Some((steps, FieldDefault { field: field.to_owned(), value, zero_is_unset }))
 }
 
-fn parse_steps(text: &str) -> Vec<DefaultingPathStep> {
-    let (name, condition) = match text.split_once('(') {
-        Some((name, condition)) => (name, condition.strip_suffix(')').and_then(|c| c.split_once('='))),
-        None => (text, None),
-    };
+/// Parses one segment of a path: a name, a condition, or a name followed by a condition.
+fn parse_segment(segment: &str) -> Vec<DefaultingPathStep> {
+    let (name, condition) = segment.split_once('(').unwrap_or((segment, ""));
+
     let mut steps = Vec::new();
-    match (name.strip_suffix("[]"), name.strip_suffix('!')) {
-        (Some(list), _) => steps.push(DefaultingPathStep::EachItem(list.to_owned())),
-        (_, Some(object)) => steps.push(DefaultingPathStep::DescendOrCreate(object.to_owned())),
-        _ if name.is_empty() => {}
-        _ => steps.push(DefaultingPathStep::Descend(name.to_owned())),
+    if let Some(list) = name.strip_suffix("[]") {
+        steps.push(DefaultingPathStep::EachItem(list.to_owned()));
+    } else if let Some(object) = name.strip_suffix('!') {
+        steps.push(DefaultingPathStep::DescendOrCreate(object.to_owned()));
+    } else if !name.is_empty() {
+        steps.push(DefaultingPathStep::Descend(name.to_owned()));
     }
-    steps.extend(
-        condition.map(|(field, value)| DefaultingPathStep::IfEquals(field.to_owned(), value.to_owned())),
-    );
+
+    if let Some(condition) = condition.strip_suffix(')')
+        && let Some((field, value)) = condition.split_once('=')
+    {
+        steps.push(DefaultingPathStep::IfEquals(field.to_owned(), value.to_owned()));
+    }
     steps
 }

@@ -36,9 +36,10 @@ fn defaults_table_has_only_valid_rules_and_kinds() {
         Kinds::at(Level::LATEST).iter().any(|kind| format!("{}/{}", kind.group, kind.kind) == name)
     };
     for line in kube_api_schema::defaulting_rules(Level::LATEST).flat_map(str::lines) {
-        let is_valid = match line.starts_with(' ') {
-            true => expand_braces(line).iter().all(|line| parse_rule(line).is_some()),
-            false => line.split_whitespace().all(|name| name == "PodSpec" || exists(name)),
+        let is_valid = if line.starts_with(' ') {
+            expand_braces(line).iter().all(|line| parse_rule(line).is_some())
+        } else {
+            line.split_whitespace().all(|name| name == "PodSpec" || exists(name))
         };
         assert!(is_valid, "{line}");
     }

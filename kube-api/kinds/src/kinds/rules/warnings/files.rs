@@ -15,8 +15,26 @@ const FILE_SOURCES: [(&str, &str); 4] = [
 /// The maximum number of files checked, because each is compared with all earlier files.
 const MAX_FILES: usize = 64;
 
-/// A projected file: its path, the name of its source's type, and the source.
-type ProjectedFile<'v> = (&'v str, &'static str, &'v Value);
+/// A file that a volume source puts into the volume.
+#[derive(Clone, Copy)]
+struct ProjectedFile<'v> {
+    path: &'v str,
+    source_type: &'static str,
+    source: &'v Value,
+}
+
+impl ProjectedFile<'_> {
+    fn overlaps(&self, other: &Self) -> bool {
+        is_path_prefix(other.path, self.path) || is_path_prefix(self.path, other.path)
+    }
+
+    fn describe_source(&self) -> String {
+        match self.source.field("secretName").or(self.source.field("name")) {
+            Some(name) => format!("{} {name}", self.source_type),
+            None => self.source_type.to_owned(),
+        }
+    }
+}
 
 pub(super) fn warn_overlapping_paths(warnings: &mut Vec<String>, volume: &Value) {
     let name = text(volume, "name");
@@ -24,45 +42,38 @@ pub(super) fn warn_overlapping_paths(warnings: &mut Vec<String>, volume: &Value)
     if projected.iter().any(|source| source.as_object().is_some_and(Map::is_empty)) {
         warnings.push(format!("volume {name:?} (Projected) has no sources provided"));
     }
-    let mut before: [ProjectedFile<'_>; MAX_FILES] = [("", "", volume); MAX_FILES];
-    for (at, file) in projected.iter().chain([volume]).flat_map(projected_files).take(MAX_FILES).enumerate() {
-        before[at] = file;
-        let Some(other) = before[..at]
-            .iter()
-            .find(|other| is_path_prefix(other.0, file.0) || is_path_prefix(file.0, other.0))
-        else {
-            continue;
-        };
-        let one = file.0;
-        let two = other.0;
-        let of = describe_source(file);
-        warnings.push(match projected {
-            [] => format!("volume {name:?} ({of}): overlapping paths: {one:?} with {two:?}"),
-            _ => format!(
-                "volume {name:?} (Projected): overlapping paths: {one:?} ({of}) with {two:?} ({})",
-                describe_source(*other)
-            ),
+
+    // Nearly every pod has a projected volume for its token, and an array spares it an allocation.
+    let mut seen = [ProjectedFile { path: "", source_type: "", source: volume }; MAX_FILES];
+    let files = projected.iter().chain([volume]).flat_map(projected_files);
+    for (index, file) in files.take(MAX_FILES).enumerate() {
+        seen[index] = file;
+        let Some(other) = seen[..index].iter().find(|other| file.overlaps(other)) else { continue };
+
+        let source = file.describe_source();
+        warnings.push(if projected.is_empty() {
+            format!("volume {name:?} ({source}): overlapping paths: {:?} with {:?}", file.path, other.path)
+        } else {
+            format!(
+                "volume {name:?} (Projected): overlapping paths: {:?} ({source}) with {:?} ({})",
+                file.path,
+                other.path,
+                other.describe_source()
+            )
         });
     }
 }
 
-fn projected_files(holder: &Value) -> impl Iterator<Item = ProjectedFile<'_>> {
-    FILE_SOURCES.into_iter().flat_map(move |(field, kind)| {
-        let source = &holder[field];
-        items(source, "items")
-            .iter()
-            .chain([source])
-            .filter_map(move |file| Some((file["path"].as_str()?, kind, source)))
+/// Iterates over the files of a volume, or of one entry of a projected volume's `sources`.
+fn projected_files(parent: &Value) -> impl Iterator<Item = ProjectedFile<'_>> {
+    FILE_SOURCES.into_iter().flat_map(move |(field, source_type)| {
+        // A `serviceAccountToken` has no items, but a `path` of its own.
+        let source = &parent[field];
+        let paths = items(source, "items").iter().chain([source]).filter_map(|file| file["path"].as_str());
+        paths.map(move |path| ProjectedFile { path, source_type, source })
     })
 }
 
 fn is_path_prefix(dir: &str, file: &str) -> bool {
     file.strip_prefix(dir).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-}
-
-fn describe_source((_, kind, source): ProjectedFile<'_>) -> String {
-    source
-        .field("secretName")
-        .or(source.field("name"))
-        .map_or_else(|| kind.to_owned(), |name| format!("{kind} {name}"))
 }

@@ -4,8 +4,11 @@ mod files;
 mod network;
 mod placement;
 mod pod;
+mod ports;
 #[cfg(test)]
 mod tests;
+
+use std::fmt::Display;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -22,51 +25,6 @@ pub(super) use network::{
 };
 pub(super) use pod::{pod, workload, workload_spec};
 
-/// Whether the object is new, or its controller has not yet observed its current generation.
-fn is_new_or_unobserved(object: &Value) -> bool {
-    let number = |pointer: &str| object.at(pointer).and_then(Value::as_i64).unwrap_or_default();
-    let observed = number("/status/observedGeneration");
-    is_new(object) || (observed > 0 && number("/metadata/generation") > observed)
-}
-
-/// Warns if an object's name, which becomes part of pod names, is not a DNS label.
-fn name_warning(object: &Value) -> Option<String> {
-    let messages = names::dns1123_label(text(object, "/metadata/name"));
-    let listed = messages.join(" ");
-    (!messages.is_empty()).then(|| {
-        format!(
-            "metadata.name: this is used in Pod names and hostnames, which can result in surprising behavior; a DNS \
-             label is recommended: [{listed}]"
-        )
-    })
-}
-
-pub(super) fn job(object: &Value) -> Vec<String> {
-    name_and_spec_warnings(object, job_spec)
-}
-
-pub(super) fn job_spec(object: &Value) -> Vec<String> {
-    pod::template_warnings(&object["spec"]["template"], "spec.template")
-}
-
-pub(super) fn cron_job(object: &Value) -> Vec<String> {
-    name_and_spec_warnings(object, cron_job_spec)
-}
-
-pub(super) fn cron_job_spec(object: &Value) -> Vec<String> {
-    pod::template_warnings(
-        &object["spec"]["jobTemplate"]["spec"]["template"],
-        "spec.jobTemplate.spec.template",
-    )
-}
-
-fn name_and_spec_warnings(object: &Value, spec_warnings: fn(&Value) -> Vec<String>) -> Vec<String> {
-    if !is_new_or_unobserved(object) {
-        return Vec::new();
-    }
-    name_warning(object).into_iter().chain(spec_warnings(object)).collect()
-}
-
 const STORAGE_CLASS: (&str, &str) = (
     "volume.beta.kubernetes.io/storage-class",
     "deprecated since v1.8; use \"storageClassName\" attribute instead",
@@ -75,37 +33,6 @@ const MOUNT_OPTIONS: (&str, &str) = (
     "volume.beta.kubernetes.io/mount-options",
     "deprecated since v1.31; use \"mountOptions\" attribute instead",
 );
-
-/// Warns about each of the given deprecated annotations that the object has.
-fn deprecated_annotations(object: &Value, path: &str, deprecated: &[(&str, &str)]) -> Vec<String> {
-    let given = object.at("/metadata/annotations").unwrap_or(&Value::Null);
-    let deprecated = deprecated.iter().filter(|(key, _)| given.field(key).is_some());
-    deprecated.map(|(key, message)| format!("{path}metadata.annotations[{key}]: {message}")).collect()
-}
-
-pub(super) fn claim(object: &Value) -> Vec<String> {
-    let mut warnings = deprecated_annotations(object, "", &[STORAGE_CLASS]);
-    warnings.extend(object.field("spec").into_iter().flat_map(|spec| claim_spec_warnings(spec, "spec")));
-    warnings
-}
-
-/// Warns about fractional storage sizes in a PVC spec.
-fn claim_spec_warnings(spec: &Value, path: &str) -> Vec<String> {
-    let lists = ["requests", "limits"].into_iter();
-    let fractions = lists.filter_map(|list| {
-        let size = spec.at(&format!("/resources/{list}/storage"))?;
-        fractional_bytes_warning(size, &format!("{path}.resources.{list}[storage]"))
-    });
-    fractions.collect()
-}
-
-/// Warns if a quantity is not a whole number of bytes.
-fn fractional_bytes_warning(size: &Value, path: &str) -> Option<String> {
-    let size: Quantity = size.as_str()?.parse().ok()?;
-    size.is_fractional().then(|| {
-        format!("{path}: fractional byte value {:?} is invalid, must be an integer", size.to_string())
-    })
-}
 
 /// The volume sources of pods and PVs that no longer work, each with its deprecation message.
 const REMOVED_VOLUME_SOURCES: [(&str, &str); 9] = [
@@ -120,15 +47,38 @@ const REMOVED_VOLUME_SOURCES: [(&str, &str); 9] = [
     ("rbd", "deprecated in v1.28, non-functional in v1.31+"),
 ];
 
-/// Warns about the removed volume sources that one volume uses.
-fn removed_volume_source_warnings(volume: &Value, path: impl std::fmt::Display) -> Vec<String> {
-    let named = |source: &str| if source == "storageos" { "storageOS" } else { source }.to_owned();
-    let gone = REMOVED_VOLUME_SOURCES.iter().filter(|(source, _)| volume.field(source).is_some());
-    gone.map(|(source, since)| format!("{path}.{}: {since}", named(source))).collect()
+pub(super) fn job(object: &Value) -> Vec<String> {
+    name_and_spec_warnings(object, job_spec)
+}
+
+pub(super) fn job_spec(object: &Value) -> Vec<String> {
+    pod::template_warnings(&object["spec"]["template"], "spec.template")
+}
+
+pub(super) fn cron_job(object: &Value) -> Vec<String> {
+    name_and_spec_warnings(object, cron_job_spec)
+}
+
+pub(super) fn cron_job_spec(object: &Value) -> Vec<String> {
+    let template = &object["spec"]["jobTemplate"]["spec"]["template"];
+    pod::template_warnings(template, "spec.jobTemplate.spec.template")
+}
+
+pub(super) fn pod_template(object: &Value) -> Vec<String> {
+    pod::template_warnings(&object["template"], "template")
+}
+
+pub(super) fn claim(object: &Value) -> Vec<String> {
+    let mut warnings = Vec::new();
+    warn_deprecated_annotations(&mut warnings, object, "", &[STORAGE_CLASS]);
+    warn_claim_spec(&mut warnings, &object["spec"], "spec");
+    warnings
 }
 
 pub(super) fn persistent_volume(object: &Value) -> Vec<String> {
-    let mut warnings = deprecated_annotations(object, "", &[STORAGE_CLASS, MOUNT_OPTIONS]);
+    let mut warnings = Vec::new();
+    warn_deprecated_annotations(&mut warnings, object, "", &[STORAGE_CLASS, MOUNT_OPTIONS]);
+
     if text(object, "/spec/persistentVolumeReclaimPolicy") == "Recycle" {
         warnings.push(
             "spec.persistentVolumeReclaimPolicy: The Recycle reclaim policy is deprecated. Instead, the recommended \
@@ -136,25 +86,111 @@ pub(super) fn persistent_volume(object: &Value) -> Vec<String> {
                 .to_owned(),
         );
     }
-    warnings.extend(
-        object.field("spec").into_iter().flat_map(|spec| removed_volume_source_warnings(spec, "spec")),
-    );
-    // Upstream does not warn about `flocker` and `quobyte` in a PersistentVolume.
-    warnings.retain(|warning| !warning.starts_with("spec.flocker") && !warning.starts_with("spec.quobyte"));
-    warnings
-}
 
-pub(super) fn pod_template(object: &Value) -> Vec<String> {
-    pod::template_warnings(&object["template"], "template")
+    // Upstream does not warn about `flocker` and `quobyte` in a PersistentVolume.
+    warn_removed_volume_sources(&mut warnings, &object["spec"], "spec", &["flocker", "quobyte"]);
+    warnings
 }
 
 /// Warns if a TLS Secret's certificate or key is not PEM-encoded.
 pub(super) fn secret(secret: &Value) -> Vec<String> {
-    let is_pem = |key: &str| {
-        let bytes = STANDARD.decode(secret["data"][key].as_str().unwrap_or_default()).unwrap_or_default();
-        String::from_utf8_lossy(&bytes).contains("-----BEGIN ")
-    };
-    let parts = [("tls.crt", "certificate"), ("tls.key", "key")];
-    let wrong = parts.iter().find(|(key, _)| secret["type"] == "kubernetes.io/tls" && !is_pem(key));
-    wrong.map(|(_, what)| format!("tls: failed to find any PEM data in {what} input")).into_iter().collect()
+    if secret["type"] != "kubernetes.io/tls" {
+        return Vec::new();
+    }
+
+    let data = &secret["data"];
+    if !contains_pem(&data["tls.crt"]) {
+        vec!["tls: failed to find any PEM data in certificate input".to_owned()]
+    } else if !contains_pem(&data["tls.key"]) {
+        vec!["tls: failed to find any PEM data in key input".to_owned()]
+    } else {
+        Vec::new()
+    }
+}
+
+/// Whether a Secret's base64 value has the start of a PEM block.
+fn contains_pem(value: &Value) -> bool {
+    let Ok(bytes) = STANDARD.decode(value.as_str().unwrap_or_default()) else { return false };
+    String::from_utf8_lossy(&bytes).contains("-----BEGIN ")
+}
+
+/// Whether the object is new, or its controller has not yet observed its current generation.
+fn is_new_or_unobserved(object: &Value) -> bool {
+    if is_new(object) {
+        return true;
+    }
+
+    let observed = object.at("/status/observedGeneration").and_then(Value::as_i64).unwrap_or_default();
+    let generation = object.at("/metadata/generation").and_then(Value::as_i64).unwrap_or_default();
+    observed > 0 && generation > observed
+}
+
+fn name_and_spec_warnings(object: &Value, spec_warnings: fn(&Value) -> Vec<String>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if is_new_or_unobserved(object) {
+        warn_name(&mut warnings, object);
+        warnings.extend(spec_warnings(object));
+    }
+    warnings
+}
+
+/// Warns if an object's name, which becomes part of pod names, is not a DNS label.
+fn warn_name(warnings: &mut Vec<String>, object: &Value) {
+    let messages = names::dns1123_label(text(object, "/metadata/name"));
+    if !messages.is_empty() {
+        warnings.push(format!(
+            "metadata.name: this is used in Pod names and hostnames, which can result in surprising behavior; a DNS \
+             label is recommended: [{}]",
+            messages.join(" ")
+        ));
+    }
+}
+
+/// Warns about each of the given deprecated annotations that the object has.
+fn warn_deprecated_annotations(
+    warnings: &mut Vec<String>,
+    object: &Value,
+    prefix: &str,
+    deprecated: &[(&str, &str)],
+) {
+    let Some(annotations) = object.at("/metadata/annotations") else { return };
+    for (key, message) in deprecated {
+        if annotations.field(key).is_some() {
+            warnings.push(format!("{prefix}metadata.annotations[{key}]: {message}"));
+        }
+    }
+}
+
+/// Warns about fractional storage sizes in a PVC spec.
+fn warn_claim_spec(warnings: &mut Vec<String>, spec: &Value, path: &str) {
+    for field in ["requests", "limits"] {
+        if let Some(size) = spec["resources"][field]["storage"].as_str() {
+            warn_fractional_bytes(warnings, size, format_args!("{path}.resources.{field}[storage]"));
+        }
+    }
+}
+
+/// Warns if a quantity is not a whole number of bytes.
+fn warn_fractional_bytes(warnings: &mut Vec<String>, size: &str, path: impl Display) {
+    if let Ok(size) = size.parse::<Quantity>()
+        && size.is_fractional()
+    {
+        let size = size.to_string();
+        warnings.push(format!("{path}: fractional byte value {size:?} is invalid, must be an integer"));
+    }
+}
+
+/// Warns about the removed volume sources that one volume uses, apart from the `exempt` ones.
+fn warn_removed_volume_sources(
+    warnings: &mut Vec<String>,
+    volume: &Value,
+    path: impl Display,
+    exempt: &[&str],
+) {
+    for (source, message) in &REMOVED_VOLUME_SOURCES {
+        if volume.field(source).is_some() && !exempt.contains(source) {
+            let name = if *source == "storageos" { "storageOS" } else { *source };
+            warnings.push(format!("{path}.{name}: {message}"));
+        }
+    }
 }

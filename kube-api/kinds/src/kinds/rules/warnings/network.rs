@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use ipnet::IpNet;
 use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
@@ -13,78 +14,34 @@ use crate::kinds::validate::path::{FieldPath, ROOT, SPEC};
 pub(in crate::kinds::rules) const ENDPOINTS_DEPRECATION: &str =
     "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice";
 
+const FUTURE_INVALID: &str = "will be considered invalid in a future Kubernetes release";
+
 pub(in crate::kinds::rules) fn ingress(object: &Value) -> Vec<String> {
-    let annotation = "kubernetes.io/ingress.class";
-    let has_annotation = object.at("/metadata/annotations").is_some_and(|a| a.get(annotation).is_some());
+    const ANNOTATION: &str = "kubernetes.io/ingress.class";
+
+    let has_annotation = object["metadata"]["annotations"].get(ANNOTATION).is_some();
     if !has_annotation || !is_new(object) || object.at("/spec/ingressClassName").is_some() {
         return Vec::new();
     }
-    vec![format!("annotation {annotation:?} is deprecated, please use 'spec.ingressClassName' instead")]
-}
-
-/// Warns about the non-canonical IP addresses and CIDRs at `field_path`, a dotted path that descends through lists.
-pub(super) fn warn_addresses(found: &mut Vec<String>, value: &Value, path: &FieldPath<'_>, field_path: &str) {
-    let (name, rest) = field_path.split_once('.').unwrap_or((field_path, ""));
-    match value {
-        Value::Array(list) => list
-            .iter()
-            .enumerate()
-            .for_each(|(at, element)| warn_addresses(found, element, &path.index(at), field_path)),
-        Value::Object(_) => warn_addresses(found, &value[name], &path.child(name), rest),
-        Value::String(given) => found
-            .extend(ip_warning(given).or_else(|| cidr_warning(given)).map(|why| format!("{path}: {why}"))),
-        _ => {}
-    }
-}
-
-const FUTURE_INVALID: &str = "will be considered invalid in a future Kubernetes release";
-
-fn ip_warning(given: &str) -> Option<String> {
-    let canonical = parse_ip(given)?.to_canonical();
-    if given.parse::<IpAddr>() != Ok(canonical) {
-        return Some(format!("non-standard IP address {given:?} {FUTURE_INVALID}: use \"{canonical}\""));
-    }
-    (canonical.is_ipv6() && canonical.to_string() != given)
-        .then(|| format!("IPv6 address {given:?} should be in RFC 5952 canonical format (\"{canonical}\")"))
-}
-
-fn cidr_warning(given: &str) -> Option<String> {
-    let cidr = parse_cidr(given)?;
-    let network = cidr.trunc();
-    let one = ipnet::IpNet::from(cidr.addr());
-    if cidr != network {
-        return Some(format!(
-            "CIDR value {given:?} is ambiguous in this context (should be \"{network}\" or \"{one}\"?)"
-        ));
-    }
-    let is_padded = given.split('/').next()?.parse::<IpAddr>().is_err();
-    is_padded.then(|| format!("non-standard CIDR value {given:?} {FUTURE_INVALID}: use \"{network}\""))
-}
-
-fn address_warnings(value: &Value, path: &FieldPath<'_>, field_paths: &[&str]) -> Vec<String> {
-    let mut found = Vec::new();
-    field_paths.iter().for_each(|field_path| warn_addresses(&mut found, value, path, field_path));
-    found
+    vec![format!("annotation {ANNOTATION:?} is deprecated, please use 'spec.ingressClassName' instead")]
 }
 
 pub(in crate::kinds::rules) fn node(node: &Value) -> Vec<String> {
-    let mut found = address_warnings(node, ROOT, &["spec.podCIDRs"]);
-    let unused = "spec.externalID: this field is deprecated, and is unused by Kubernetes";
-    found.extend(node["spec"].field("externalID").map(|_| unused.to_owned()));
-    found
+    let mut warnings = address_warnings(node, ROOT, &["spec.podCIDRs"]);
+    if node["spec"].field("externalID").is_some() {
+        warnings.push("spec.externalID: this field is deprecated, and is unused by Kubernetes".to_owned());
+    }
+    warnings
 }
 
 pub(in crate::kinds::rules) fn network_policy(policy: &Value) -> Vec<String> {
-    address_warnings(
-        &policy["spec"],
-        SPEC,
-        &[
-            "ingress.from.ipBlock.cidr",
-            "ingress.from.ipBlock.except",
-            "egress.to.ipBlock.cidr",
-            "egress.to.ipBlock.except",
-        ],
-    )
+    let fields = [
+        "ingress.from.ipBlock.cidr",
+        "ingress.from.ipBlock.except",
+        "egress.to.ipBlock.cidr",
+        "egress.to.ipBlock.except",
+    ];
+    address_warnings(&policy["spec"], SPEC, &fields)
 }
 
 pub(in crate::kinds::rules) fn endpoints(object: &Value) -> Vec<String> {
@@ -93,41 +50,104 @@ pub(in crate::kinds::rules) fn endpoints(object: &Value) -> Vec<String> {
 
 pub(in crate::kinds::rules) fn endpoint_slice(object: &Value) -> Vec<String> {
     if object["addressType"] != "FQDN" {
-        return address_warnings(object, ROOT, &["endpoints.addresses"]);
+        address_warnings(object, ROOT, &["endpoints.addresses"])
+    } else if is_new(object) {
+        vec!["spec.addressType: FQDN endpoints are deprecated".to_owned()]
+    } else {
+        Vec::new()
     }
-    is_new(object).then(|| "spec.addressType: FQDN endpoints are deprecated".to_owned()).into_iter().collect()
 }
 
 pub(in crate::kinds::rules) fn service(object: &Value) -> Vec<String> {
     let spec = object.field("spec").unwrap_or(&Value::Null);
-    let given = |key: &str| spec[key].as_str().is_some_and(|given| !given.is_empty());
+    let service_type = text(spec, "/type");
     let has_external_ips = !list(spec, "/externalIPs").is_empty();
-    let ty = text(spec, "/type");
-    let headless = text(spec, "/clusterIP") == "None";
-    let headless = headless && ty == "ClusterIP";
-    let is_external_name = ty == "ExternalName";
-    let cases = [
-        (headless && given("loadBalancerIP"), "spec.loadBalancerIP is ignored for headless services"),
-        (headless && has_external_ips, "spec.externalIPs is ignored for headless services"),
-        (
-            headless && text(spec, "/sessionAffinity") != "None",
-            "spec.SessionAffinity is ignored for headless services",
-        ),
-        (
-            is_external_name && has_external_ips,
-            "spec.externalIPs is ignored when spec.type is \"ExternalName\"",
-        ),
-        (
-            !is_external_name && given("externalName"),
-            "spec.externalName is ignored when spec.type is not \"ExternalName\"",
-        ),
-    ];
-    let mut found: Vec<_> =
-        cases.into_iter().filter(|(so, _)| *so).map(|(_, text)| text.to_owned()).collect();
-    found.extend(address_warnings(
-        spec,
-        SPEC,
-        &["clusterIPs", "externalIPs", "loadBalancerIP", "loadBalancerSourceRanges"],
-    ));
-    found
+    let mut warnings = Vec::new();
+
+    if service_type == "ClusterIP" && text(spec, "/clusterIP") == "None" {
+        if !text(spec, "/loadBalancerIP").is_empty() {
+            warnings.push("spec.loadBalancerIP is ignored for headless services".to_owned());
+        }
+        if has_external_ips {
+            warnings.push("spec.externalIPs is ignored for headless services".to_owned());
+        }
+        if text(spec, "/sessionAffinity") != "None" {
+            warnings.push("spec.SessionAffinity is ignored for headless services".to_owned());
+        }
+    }
+
+    let is_external_name = service_type == "ExternalName";
+    if is_external_name && has_external_ips {
+        warnings.push("spec.externalIPs is ignored when spec.type is \"ExternalName\"".to_owned());
+    }
+    if !is_external_name && !text(spec, "/externalName").is_empty() {
+        warnings.push("spec.externalName is ignored when spec.type is not \"ExternalName\"".to_owned());
+    }
+
+    for field in ["clusterIPs", "externalIPs", "loadBalancerIP", "loadBalancerSourceRanges"] {
+        warn_addresses(&mut warnings, spec, SPEC, field);
+    }
+    warnings
+}
+
+fn address_warnings(value: &Value, path: &FieldPath<'_>, fields: &[&str]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for field in fields {
+        warn_addresses(&mut warnings, value, path, field);
+    }
+    warnings
+}
+
+/// Warns about the non-canonical IP addresses and CIDRs at `field`, a dotted path that descends through lists.
+pub(super) fn warn_addresses(warnings: &mut Vec<String>, value: &Value, path: &FieldPath<'_>, field: &str) {
+    match value {
+        Value::Array(items) => {
+            for (index, item) in items.iter().enumerate() {
+                warn_addresses(warnings, item, &path.index(index), field);
+            }
+        }
+        Value::Object(_) => {
+            let (name, rest) = field.split_once('.').unwrap_or((field, ""));
+            warn_addresses(warnings, &value[name], &path.child(name), rest);
+        }
+        Value::String(given) => {
+            if let Some(message) = ip_warning(given).or_else(|| cidr_warning(given)) {
+                warnings.push(format!("{path}: {message}"));
+            }
+        }
+        _ => {}
+    }
+}
+
+fn ip_warning(given: &str) -> Option<String> {
+    let canonical = parse_ip(given)?.to_canonical();
+
+    // The strict parser rejects leading zeros, and keeps an IPv4-mapped address as IPv6.
+    if given.parse::<IpAddr>() != Ok(canonical) {
+        return Some(format!("non-standard IP address {given:?} {FUTURE_INVALID}: use \"{canonical}\""));
+    }
+    if canonical.is_ipv6() && canonical.to_string() != given {
+        return Some(format!(
+            "IPv6 address {given:?} should be in RFC 5952 canonical format (\"{canonical}\")"
+        ));
+    }
+    None
+}
+
+fn cidr_warning(given: &str) -> Option<String> {
+    let cidr = parse_cidr(given)?;
+    let network = cidr.trunc();
+    if cidr != network {
+        let host = IpNet::from(cidr.addr());
+        return Some(format!(
+            "CIDR value {given:?} is ambiguous in this context (should be \"{network}\" or \"{host}\"?)"
+        ));
+    }
+
+    // The strict parser rejects leading zeros.
+    let address = given.split('/').next()?;
+    if address.parse::<IpAddr>().is_err() {
+        return Some(format!("non-standard CIDR value {given:?} {FUTURE_INVALID}: use \"{network}\""));
+    }
+    None
 }

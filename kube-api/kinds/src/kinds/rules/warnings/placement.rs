@@ -36,22 +36,25 @@ fn deprecation_message(label: &str) -> Option<&'static str> {
 /// Warns about deprecated node labels and null label selectors in a pod's scheduling constraints.
 pub(super) fn scheduling_warnings(spec: &Value, path: &str) -> Vec<String> {
     let mut warnings = Vec::new();
-    for key in
-        spec.field("nodeSelector").and_then(Value::as_object).into_iter().flat_map(serde_json::Map::keys)
-    {
-        warnings
-            .extend(deprecation_message(key).map(|message| format!("{path}.nodeSelector[{key}]: {message}")));
+    if let Some(Value::Object(selector)) = spec.field("nodeSelector") {
+        for key in selector.keys() {
+            if let Some(message) = deprecation_message(key) {
+                warnings.push(format!("{path}.nodeSelector[{key}]: {message}"));
+            }
+        }
     }
+
     if let Some(affinity) = spec.field("affinity") {
         node_affinity(&mut warnings, affinity, &format!("{path}.affinity.nodeAffinity"));
         pod_affinity(&mut warnings, affinity, &format!("{path}.affinity"));
     }
+
     for (at, constraint) in list(spec, "/topologySpreadConstraints").iter().enumerate() {
         let path = format!("{path}.topologySpreadConstraints[{at}]");
         let key = text(constraint, "/topologyKey");
-        warnings.extend(
-            deprecation_message(key).map(|message| format!("{path}.topologyKey: {key} is {message}")),
-        );
+        if let Some(message) = deprecation_message(key) {
+            warnings.push(format!("{path}.topologyKey: {key} is {message}"));
+        }
         if constraint.field("labelSelector").is_none() {
             warnings.push(format!("{path}.labelSelector: {NULL_SELECTOR_WARNING}"));
         }
@@ -66,19 +69,26 @@ const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
 fn node_affinity(warnings: &mut Vec<String>, affinity: &Value, path: &str) {
-    let required = list(affinity, &format!("/nodeAffinity/{REQUIRED}/nodeSelectorTerms")).iter().enumerate();
-    let required = required.map(|(at, term)| (term, format!("{path}.{REQUIRED}.nodeSelectorTerms[{at}]")));
-    let preferred = list(affinity, &format!("/nodeAffinity/{PREFERRED}")).iter().enumerate();
-    let preferred = preferred.filter_map(|(at, term)| {
-        Some((term.field("preference")?, format!("{path}.{PREFERRED}[{at}].preference")))
-    });
-    for (term, path) in required.chain(preferred) {
-        for (at, requirement) in list(term, "/matchExpressions").iter().enumerate() {
-            let key = text(requirement, "/key");
-            let message = deprecation_message(key);
-            warnings.extend(
-                message.map(|message| format!("{path}.matchExpressions[{at}].key: {key} is {message}")),
-            );
+    let required = list(affinity, &format!("/nodeAffinity/{REQUIRED}/nodeSelectorTerms"));
+    for (at, term) in required.iter().enumerate() {
+        node_selector_term(warnings, term, &format!("{path}.{REQUIRED}.nodeSelectorTerms[{at}]"));
+    }
+
+    let preferred = list(affinity, &format!("/nodeAffinity/{PREFERRED}"));
+    for (at, weighted) in preferred.iter().enumerate() {
+        node_selector_term(
+            warnings,
+            &weighted["preference"],
+            &format!("{path}.{PREFERRED}[{at}].preference"),
+        );
+    }
+}
+
+fn node_selector_term(warnings: &mut Vec<String>, term: &Value, path: &str) {
+    for (at, requirement) in list(term, "/matchExpressions").iter().enumerate() {
+        let key = text(requirement, "/key");
+        if let Some(message) = deprecation_message(key) {
+            warnings.push(format!("{path}.matchExpressions[{at}].key: {key} is {message}"));
         }
     }
 }

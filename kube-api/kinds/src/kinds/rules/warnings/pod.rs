@@ -1,6 +1,7 @@
 //! Warnings for pods and pod templates.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::fmt::{self, Display};
 
 use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_values::names;
@@ -8,58 +9,16 @@ use serde_json::Value;
 
 use super::placement::scheduling_warnings;
 use super::{
-    claim_spec_warnings, deprecated_annotations, files, fractional_bytes_warning, is_new_or_unobserved, list,
-    name_warning, network, removed_volume_source_warnings, text,
+    files, is_new_or_unobserved, list, network, ports, text, warn_claim_spec, warn_deprecated_annotations,
+    warn_fractional_bytes, warn_name, warn_removed_volume_sources,
 };
+use crate::kinds::rules::pod::CONTAINER_LISTS;
 use crate::kinds::validate::annotations::{
     APP_ARMOR_ANNOTATION_PREFIX, POD_SECCOMP_ANNOTATION, SECCOMP_ANNOTATION_PREFIX,
     app_armor_profile_from_annotation,
 };
 use crate::kinds::validate::path::FieldPath;
 use crate::kinds::validate::{each, is_new};
-
-/// Returns the warnings for a pod, on create only: most pod updates come from controllers rather than users.
-pub(in crate::kinds::rules) fn pod(object: &Value) -> Vec<String> {
-    if !is_new(object) {
-        return Vec::new();
-    }
-    let messages = names::dns1123_label(text(object, "/metadata/name"));
-    let mut warnings = Vec::new();
-    if !messages.is_empty() {
-        let listed = messages.join(" ");
-        warnings.push(format!(
-            "metadata.name: this is used in the Pod's hostname, which can result in surprising behavior; a DNS label \
-             is recommended: [{listed}]"
-        ));
-    }
-    warnings.extend(template_warnings(object, ""));
-    warnings
-}
-
-/// Returns the warnings for a workload that runs replicas of `spec.template`.
-pub(in crate::kinds::rules) fn workload(object: &Value) -> Vec<String> {
-    if !is_new_or_unobserved(object) {
-        return Vec::new();
-    }
-    let named = !matches!(text(object, "/kind"), "DaemonSet" | "StatefulSet");
-    name_warning(object).filter(|_| named).into_iter().chain(workload_spec(object)).collect()
-}
-
-pub(in crate::kinds::rules) fn workload_spec(object: &Value) -> Vec<String> {
-    let mut warnings = template_warnings(&object["spec"]["template"], "spec.template");
-    // Only a StatefulSet passes validation with a negative `revisionHistoryLimit`.
-    if object["spec"]["revisionHistoryLimit"].as_i64().is_some_and(i64::is_negative) {
-        let advice = "a negative value retains all historical revisions; a value >= 0 is recommended";
-        warnings.push(format!("spec.revisionHistoryLimit: {advice}"));
-    }
-    for (at, claim) in list(object, "/spec/volumeClaimTemplates").iter().enumerate() {
-        let spec = claim.field("spec").into_iter();
-        warnings.extend(
-            spec.flat_map(|spec| claim_spec_warnings(spec, &format!("spec.volumeClaimTemplates[{at}]"))),
-        );
-    }
-    warnings
-}
 
 /// The pod annotations that no longer have any effect, each with its warning.
 const NON_FUNCTIONAL_ANNOTATIONS: [(&str, &str); 3] = [
@@ -74,143 +33,211 @@ const NON_FUNCTIONAL_ANNOTATIONS: [(&str, &str); 3] = [
     ),
 ];
 
+/// Returns the warnings for a pod, on create only: most pod updates come from controllers rather than users.
+pub(in crate::kinds::rules) fn pod(object: &Value) -> Vec<String> {
+    if !is_new(object) {
+        return Vec::new();
+    }
+
+    let mut warnings = Vec::new();
+    let messages = names::dns1123_label(text(object, "/metadata/name"));
+    if !messages.is_empty() {
+        let listed = messages.join(" ");
+        warnings.push(format!(
+            "metadata.name: this is used in the Pod's hostname, which can result in surprising behavior; a DNS label \
+             is recommended: [{listed}]"
+        ));
+    }
+
+    warnings.extend(template_warnings(object, ""));
+    warnings
+}
+
+/// Returns the warnings for a workload that runs replicas of `spec.template`.
+pub(in crate::kinds::rules) fn workload(object: &Value) -> Vec<String> {
+    if !is_new_or_unobserved(object) {
+        return Vec::new();
+    }
+
+    let mut warnings = Vec::new();
+    if !matches!(text(object, "/kind"), "DaemonSet" | "StatefulSet") {
+        warn_name(&mut warnings, object);
+    }
+    warnings.extend(workload_spec(object));
+    warnings
+}
+
+pub(in crate::kinds::rules) fn workload_spec(object: &Value) -> Vec<String> {
+    let mut warnings = template_warnings(&object["spec"]["template"], "spec.template");
+
+    // Only a StatefulSet passes validation with a negative `revisionHistoryLimit`.
+    if object["spec"]["revisionHistoryLimit"].as_i64().is_some_and(i64::is_negative) {
+        let advice = "a negative value retains all historical revisions; a value >= 0 is recommended";
+        warnings.push(format!("spec.revisionHistoryLimit: {advice}"));
+    }
+
+    for (index, claim) in list(object, "/spec/volumeClaimTemplates").iter().enumerate() {
+        warn_claim_spec(&mut warnings, &claim["spec"], &format!("spec.volumeClaimTemplates[{index}]"));
+    }
+    warnings
+}
+
 /// Returns the warnings for a pod or pod template; `path` is empty for a pod.
 pub(super) fn template_warnings(pod: &Value, path: &str) -> Vec<String> {
     let prefix = if path.is_empty() { String::new() } else { format!("{path}.") };
     let spec = pod.field("spec").unwrap_or(&Value::Null);
-    let at = format!("{prefix}spec");
-    let mut warnings = scheduling_warnings(spec, &at);
-    warnings.extend(deprecated_annotations(pod, &prefix, &NON_FUNCTIONAL_ANNOTATIONS));
-    for (index, volume) in list(spec, "/volumes").iter().enumerate() {
-        warnings.extend(removed_volume_source_warnings(volume, format_args!("{at}.volumes[{index}]")));
-        files::warn_overlapping_paths(&mut warnings, volume);
-        if let Some(claim) = volume.at("/ephemeral/volumeClaimTemplate/spec") {
-            let path = format!("{at}.volumes[{index}].ephemeral.volumeClaimTemplate.spec");
-            warnings.extend(claim_spec_warnings(claim, &path));
-        }
+    let spec_path = format!("{prefix}spec");
+
+    let mut warnings = scheduling_warnings(spec, &spec_path);
+    warn_deprecated_annotations(&mut warnings, pod, &prefix, &NON_FUNCTIONAL_ANNOTATIONS);
+    warn_volumes(&mut warnings, spec, &spec_path);
+    warn_host_aliases_and_dns(&mut warnings, spec, &FieldPath::new(&spec_path));
+    warn_pull_secrets(&mut warnings, spec, &spec_path);
+    warn_security_annotations(&mut warnings, pod, spec, &prefix);
+
+    for (container, path) in containers(spec, &spec_path) {
+        warn_fractional_resources(&mut warnings, container, path);
+        warn_hidden_variables(&mut warnings, container, path);
     }
-    warn_host_aliases_and_dns(&mut warnings, spec, &FieldPath::new(&at));
-    warnings.extend(pull_secret_warnings(spec, &at));
-    warnings.extend(security_profile_warnings(pod, spec, &prefix));
-    for (container, path) in containers(spec) {
-        warn_container(&mut warnings, container, &|| format!("{at}.{path}"));
-    }
-    warn_duplicate_ports(&mut warnings, spec, &at);
-    if spec.field("terminationGracePeriodSeconds").and_then(Value::as_i64).is_some_and(|seconds| seconds < 0)
-    {
+    ports::warn_duplicates(&mut warnings, spec, &spec_path);
+
+    if spec.field("terminationGracePeriodSeconds").and_then(Value::as_i64).is_some_and(i64::is_negative) {
         warnings.push(format!(
-            "{at}.terminationGracePeriodSeconds: must be >= 0; negative values are invalid and will be treated as 1"
+            "{spec_path}.terminationGracePeriodSeconds: must be >= 0; negative values are invalid and will be \
+             treated as 1"
         ));
     }
     warnings
 }
 
 /// Iterates over a pod's containers with their field paths, in start order.
-fn containers(spec: &Value) -> impl Iterator<Item = (&Value, ContainerFieldPath)> {
-    ["initContainers", "containers", "ephemeralContainers"].into_iter().flat_map(move |key| {
-        let list = spec.field(key).and_then(Value::as_array).into_iter().flatten();
-        list.enumerate().map(move |(at, container)| (container, ContainerFieldPath(key, at)))
+pub(super) fn containers<'v>(
+    spec: &'v Value,
+    spec_path: &'v str,
+) -> impl Iterator<Item = (&'v Value, ContainerPath<'v>)> {
+    CONTAINER_LISTS.into_iter().flat_map(move |list| {
+        let containers = spec.field(list).and_then(Value::as_array).into_iter().flatten();
+        containers
+            .enumerate()
+            .map(move |(index, container)| (container, ContainerPath { spec_path, list, index }))
     })
 }
 
-/// A container's list name and index, formatted as a field path only if there is a warning.
+/// A container's field path, which is formatted only if there is a warning.
 #[derive(Clone, Copy)]
-struct ContainerFieldPath(&'static str, usize);
+pub(super) struct ContainerPath<'p> {
+    spec_path: &'p str,
+    list: &'static str,
+    index: usize,
+}
 
-impl std::fmt::Display for ContainerFieldPath {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}[{}]", self.0, self.1)
+impl Display for ContainerPath<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}[{}]", self.spec_path, self.list, self.index)
+    }
+}
+
+fn warn_volumes(warnings: &mut Vec<String>, spec: &Value, path: &str) {
+    for (index, volume) in list(spec, "/volumes").iter().enumerate() {
+        warn_removed_volume_sources(warnings, volume, format_args!("{path}.volumes[{index}]"), &[]);
+        files::warn_overlapping_paths(warnings, volume);
+
+        if let Some(claim) = volume.at("/ephemeral/volumeClaimTemplate/spec") {
+            let path = format!("{path}.volumes[{index}].ephemeral.volumeClaimTemplate.spec");
+            warn_claim_spec(warnings, claim, &path);
+        }
     }
 }
 
 fn warn_host_aliases_and_dns(warnings: &mut Vec<String>, spec: &Value, path: &FieldPath<'_>) {
     let mut seen = BTreeSet::new();
-    for (path, alias) in
-        each(spec, path, "hostAliases").filter(|(_, alias)| !seen.insert(alias["ip"].as_str()))
-    {
-        warnings.push(format!("{path}.ip: duplicate ip {}", alias["ip"]));
+    for (path, alias) in each(spec, path, "hostAliases") {
+        let is_first = seen.insert(alias["ip"].as_str());
+        if !is_first {
+            warnings.push(format!("{path}.ip: duplicate ip {}", alias["ip"]));
+        }
     }
+
     network::warn_addresses(warnings, spec, path, "dnsConfig.nameservers");
     network::warn_addresses(warnings, spec, path, "hostAliases.ip");
 }
 
-fn pull_secret_warnings(spec: &Value, path: &str) -> Vec<String> {
+fn warn_pull_secrets(warnings: &mut Vec<String>, spec: &Value, path: &str) {
     let mut seen = BTreeSet::new();
-    let secrets = list(spec, "/imagePullSecrets").iter().enumerate();
-    let wrong = secrets.filter_map(|(at, secret)| {
+    for (index, secret) in list(spec, "/imagePullSecrets").iter().enumerate() {
         let name = text(secret, "/name");
-        let what = match (name.is_empty(), seen.insert(name)) {
-            (true, _) => "invalid empty",
-            (false, false) => "duplicate",
-            (false, true) => return None,
-        };
-        Some(format!("{path}.imagePullSecrets[{at}].name: {what} name {name:?}"))
-    });
-    wrong.collect()
+        let is_first = seen.insert(name);
+        if name.is_empty() {
+            warnings.push(format!("{path}.imagePullSecrets[{index}].name: invalid empty name {name:?}"));
+        } else if !is_first {
+            warnings.push(format!("{path}.imagePullSecrets[{index}].name: duplicate name {name:?}"));
+        }
+    }
 }
 
-/// Warns about the deprecated seccomp and AppArmor annotations.
-fn security_profile_warnings(pod: &Value, spec: &Value, prefix: &str) -> Vec<String> {
+/// Warns about the deprecated seccomp and AppArmor annotations, unless the field that replaces them is set too.
+fn warn_security_annotations(warnings: &mut Vec<String>, pod: &Value, spec: &Value, prefix: &str) {
     const SECCOMP_WARNING: &str = "non-functional in v1.27+; use the \"seccompProfile\" field instead";
     const APP_ARMOR_WARNING: &str = "deprecated since v1.30; use the \"appArmorProfile\" field instead";
-    let Some(annotations) = pod.at("/metadata/annotations").and_then(Value::as_object) else {
-        return Vec::new();
-    };
-    let field = |holder: &Value, field: &str| holder.at(&format!("/securityContext/{field}")).cloned();
-    let of = |name: &str| containers(spec).map(|(c, _)| c).find(|c| text(c, "/name") == name);
-    let mut warnings = Vec::new();
+
+    let Some(Value::Object(annotations)) = pod.at("/metadata/annotations") else { return };
+    let is_template = !prefix.is_empty();
+
     for (key, value) in annotations {
-        let wrong = if key == POD_SECCOMP_ANNOTATION {
-            field(spec, "seccompProfile").is_none().then_some(SECCOMP_WARNING)
-        } else if let Some(container) = key.strip_prefix(SECCOMP_ANNOTATION_PREFIX).and_then(of) {
-            field(container, "seccompProfile").is_none().then_some(SECCOMP_WARNING)
-        } else if let Some(container) = key.strip_prefix(APP_ARMOR_ANNOTATION_PREFIX).and_then(of) {
-            let named = app_armor_profile_from_annotation(value.as_str().unwrap_or_default());
-            let own = field(container, "appArmorProfile");
-            let of_pod = named.is_some() && named == field(spec, "appArmorProfile");
-            // On a pod, the server has just copied the AppArmor annotation into `appArmorProfile`, so an
-            // equal profile does not count as set by the user.
-            let given = if prefix.is_empty() { own.is_some() && own != named } else { own.is_some() };
-            (!given && !of_pod).then_some(APP_ARMOR_WARNING)
+        let seccomp_target = if key == POD_SECCOMP_ANNOTATION {
+            Some(spec)
         } else {
-            None
+            annotated_container(spec, key, SECCOMP_ANNOTATION_PREFIX)
         };
-        warnings.extend(wrong.map(|message| format!("{prefix}metadata.annotations[{key}]: {message}")));
+
+        let message = if seccomp_target.is_some_and(|target| !has_seccomp_profile(target)) {
+            SECCOMP_WARNING
+        } else if let Some(container) = annotated_container(spec, key, APP_ARMOR_ANNOTATION_PREFIX)
+            && !has_app_armor_profile(spec, container, value, is_template)
+        {
+            APP_ARMOR_WARNING
+        } else {
+            continue;
+        };
+        warnings.push(format!("{prefix}metadata.annotations[{key}]: {message}"));
     }
-    warnings
 }
 
-fn warn_container(warnings: &mut Vec<String>, container: &Value, path: &dyn Fn() -> String) {
+/// Returns the container whose name follows `key_prefix` in an annotation's key.
+fn annotated_container<'v>(spec: &'v Value, key: &str, key_prefix: &str) -> Option<&'v Value> {
+    let name = key.strip_prefix(key_prefix)?;
+    containers(spec, "").map(|(container, _)| container).find(|container| text(container, "/name") == name)
+}
+
+fn has_seccomp_profile(spec_or_container: &Value) -> bool {
+    spec_or_container.at("/securityContext/seccompProfile").is_some()
+}
+
+/// Whether the user has set an `appArmorProfile` that takes the place of a container's annotation.
+fn has_app_armor_profile(spec: &Value, container: &Value, annotation: &Value, is_template: bool) -> bool {
+    const PROFILE: &str = "/securityContext/appArmorProfile";
+
+    let annotated = app_armor_profile_from_annotation(annotation.as_str().unwrap_or_default());
+    if annotated.is_some() && annotated.as_ref() == spec.at(PROFILE) {
+        return true;
+    }
+
+    // On a pod, the server has just copied the AppArmor annotation into `appArmorProfile`, so an
+    // equal profile does not count as set by the user.
+    let Some(own) = container.at(PROFILE) else { return false };
+    is_template || Some(own) != annotated.as_ref()
+}
+
+fn warn_fractional_resources(warnings: &mut Vec<String>, container: &Value, path: ContainerPath<'_>) {
+    let Some(resources) = container.field("resources") else { return };
     for resource in ["memory", "ephemeral-storage"] {
         for key in ["limits", "requests"] {
-            let amount =
-                container.field("resources").and_then(|resources| resources.field(key)?.field(resource));
-            let Some(amount) =
-                amount.filter(|amount| amount.as_str().is_some_and(|text| !is_integer_quantity(text)))
-            else {
-                continue;
-            };
-            warnings
-                .extend(fractional_bytes_warning(amount, &format!("{}.resources.{key}[{resource}]", path())));
-        }
-    }
-    let variables = list(container, "/env");
-    if variables.len() < 2 {
-        return;
-    }
-    let mut seen = BTreeSet::new();
-    for (at, variable) in variables.iter().enumerate() {
-        let name = text(variable, "/name");
-        if seen.insert(name) {
-            continue;
-        }
-        let value = text(variable, "/value");
-        let before = format!("$({name})");
-        if variable.field("valueFrom").is_some() || value == before || !value.contains(&before) {
-            warnings.push(format!(
-                "{}.env[{at}]: hides previous definition of {name:?}, which may be dropped when using apply",
-                path()
-            ));
+            if let Some(amounts) = resources.field(key)
+                && let Some(Value::String(amount)) = amounts.field(resource)
+                && !is_integer_quantity(amount)
+            {
+                warn_fractional_bytes(warnings, amount, format_args!("{path}.resources.{key}[{resource}]"));
+            }
         }
     }
 }
@@ -220,68 +247,28 @@ fn is_integer_quantity(amount: &str) -> bool {
     !amount.contains(['m', 'u', 'n', '.', 'e'])
 }
 
-/// The maximum number of duplicate port warnings, and of equal ports compared with each other.
-const MAX_PORT_WARNINGS: usize = 100;
-
-/// Warns about ports or port names that are duplicated within or across containers.
-fn warn_duplicate_ports(warnings: &mut Vec<String>, spec: &Value, path: &str) {
-    let ports: Vec<_> = containers(spec)
-        .flat_map(|(container, container_path)| {
-            list(container, "/ports").iter().enumerate().map(move |(at, port)| (port, container_path, at))
-        })
-        .collect();
-    if ports.len() < 2 {
+/// Warns about environment variables that are defined twice.
+fn warn_hidden_variables(warnings: &mut Vec<String>, container: &Value, path: ContainerPath<'_>) {
+    let variables = list(container, "/env");
+    if variables.len() < 2 {
         return;
     }
-    let at = |(_, container_path, at): &(&Value, ContainerFieldPath, usize)| {
-        format!("{path}.{container_path}.ports[{at}]")
-    };
-    let mut by_number_and_protocol = BTreeMap::new();
-    let mut names = BTreeMap::new();
-    for (index, here) in ports.iter().enumerate() {
-        if warnings.len() >= MAX_PORT_WARNINGS {
-            return;
-        }
-        let port = here.0;
-        let number = port.field("containerPort").and_then(Value::as_i64);
-        let others: &mut Vec<usize> =
-            by_number_and_protocol.entry((number, text(port, "/protocol"))).or_default();
-        for other in others.iter().filter_map(|other| ports.get(*other)) {
-            let how = port_conflict(port, other.0).into_iter();
-            warnings.extend(how.map(|how| format!("{}: {how} port definition with {}", at(here), at(other))));
-        }
-        if others.len() < MAX_PORT_WARNINGS {
-            others.push(index);
-        }
-        let name = text(port, "/name");
-        if name.is_empty() {
+
+    let mut seen = BTreeSet::new();
+    for (index, variable) in variables.iter().enumerate() {
+        let name = text(variable, "/name");
+        if seen.insert(name) {
             continue;
         }
-        let first = *names.entry(name).or_insert(index);
-        if let Some(first) = ports.get(first).filter(|_| first != index) {
-            let here = at(here);
-            let first = at(first);
+
+        // A value such as `$(PATH):/bin` builds on the previous definition rather than hiding it.
+        let value = text(variable, "/value");
+        let reference = format!("$({name})");
+        let extends_previous = value.contains(&reference) && value != reference;
+        if variable.field("valueFrom").is_some() || !extends_previous {
             warnings.push(format!(
-                "{here}: duplicate port name {name:?} with {first}, services and probes that select ports by name will \
-                 use {first}"
+                "{path}.env[{index}]: hides previous definition of {name:?}, which may be dropped when using apply"
             ));
         }
-    }
-}
-
-/// Describes how two ports with the same number and protocol conflict, if they do.
-fn port_conflict(port: &Value, other: &Value) -> Option<&'static str> {
-    let [(address, host_port), (other_address, other_host_port)] = [port, other].map(|port| {
-        let given = |key: &str| port.field(key).filter(|value| **value != 0 && **value != "");
-        (given("hostIP"), given("hostPort"))
-    });
-    if address == other_address && host_port == other_host_port {
-        Some("duplicate")
-    } else if host_port.is_none() || other_host_port.is_none() {
-        Some("overlapping")
-    } else if host_port == other_host_port && address.is_none() != other_address.is_none() {
-        Some("dangerously ambiguous")
-    } else {
-        None
     }
 }
