@@ -26,23 +26,32 @@ impl Availability {
     /// Returns whether two measurements are of one filesystem. They are compared by capacity and free space,
     /// because device numbers differ between the subvolumes of one Btrfs pool.
     pub(crate) fn is_same_filesystem(self, other: Self) -> bool {
-        self.capacity == other.capacity && self.available.abs_diff(other.available) <= self.capacity / 100
+        let tolerance = self.capacity / 100;
+        self.capacity == other.capacity && self.available.abs_diff(other.available) <= tolerance
     }
 }
 
 /// Returns the host's available and total memory, in bytes.
 pub(crate) fn memory_availability() -> Availability {
-    let bytes = |name| u64::try_from(read_meminfo(name)).unwrap_or_default();
-    Availability { available: bytes("MemAvailable:"), capacity: bytes("MemTotal:") }
+    Availability {
+        available: u64::try_from(read_meminfo("MemAvailable:")).unwrap_or_default(),
+        capacity: u64::try_from(read_meminfo("MemTotal:")).unwrap_or_default(),
+    }
 }
 
 /// Returns the available bytes and inodes of the filesystem that contains `path` or its nearest existing ancestor.
+/// A filesystem that cannot be measured has no capacity.
 pub(crate) fn disk_availability(path: &Path) -> [Availability; 2] {
-    let existing = path.ancestors().find(|p| p.exists()).unwrap_or(Path::new("/"));
-    rustix::fs::statvfs(existing).map_or([Availability::default(); 2], |s| {
-        let bytes = Availability { available: s.f_bavail * s.f_frsize, capacity: s.f_blocks * s.f_frsize };
-        [bytes, Availability { available: s.f_favail, capacity: s.f_files }]
-    })
+    let existing = path.ancestors().find(|ancestor| ancestor.exists()).unwrap_or(Path::new("/"));
+    let Ok(stats) = rustix::fs::statvfs(existing) else {
+        return [Availability::default(); 2];
+    };
+
+    let block_size = stats.f_frsize;
+    let bytes =
+        Availability { available: stats.f_bavail * block_size, capacity: stats.f_blocks * block_size };
+    let inodes = Availability { available: stats.f_favail, capacity: stats.f_files };
+    [bytes, inodes]
 }
 
 /// Returns the available bytes and inodes of the runtime's image filesystem. Falls back to `root` if the
@@ -50,14 +59,19 @@ pub(crate) fn disk_availability(path: &Path) -> [Availability; 2] {
 pub(crate) async fn image_fs_availability(images: &dyn ImageService, root: &Path) -> [Availability; 2] {
     let reported = image_fs_path(images).await;
     let root = root.to_owned();
-    let measure = move || disk_availability(&reported.filter(|path| path.exists()).unwrap_or(root));
-    tokio::task::spawn_blocking(measure).await.unwrap_or_default()
+    tokio::task::spawn_blocking(move || match reported {
+        Some(path) if path.exists() => disk_availability(&path),
+        _ => disk_availability(&root),
+    })
+    .await
+    .unwrap_or_default()
 }
 
 async fn image_fs_path(images: &dyn ImageService) -> Option<PathBuf> {
     image_usage(images).await?.image_fs
 }
 
+/// Returns `None` if the runtime fails or does not answer in time.
 async fn image_usage(images: &dyn ImageService) -> Option<ImageUsage> {
     tokio::time::timeout(IMAGE_FS_TIMEOUT, images.usage()).await.ok()?.ok()
 }
@@ -66,38 +80,54 @@ async fn image_usage(images: &dyn ImageService) -> Option<ImageUsage> {
 pub(crate) async fn read_disk_signals(images: &dyn ImageService, root: &Path) -> SignalObservations {
     let image_fs = image_fs_path(images).await;
     let root = root.to_owned();
-    let read = move || {
-        let [bytes, inodes] = disk_availability(&root);
-        // Two readings of a disk that is filling quickly would look like two disks.
-        let [image_bytes, image_inodes] = match image_fs {
-            Some(path) if path.exists() && !are_on_same_filesystem(&root, &path) => disk_availability(&path),
-            _ => [bytes, inodes],
-        };
-        [Availability::default(), bytes, inodes, image_bytes, image_inodes, Availability::default()]
+    tokio::task::spawn_blocking(move || measure_disks(&root, image_fs.as_deref())).await.unwrap_or_default()
+}
+
+fn measure_disks(root: &Path, image_fs: Option<&Path>) -> SignalObservations {
+    let [bytes, inodes] = disk_availability(root);
+
+    // Two readings of a disk that is filling quickly would look like two disks.
+    let [image_bytes, image_inodes] = match image_fs {
+        Some(path) if path.exists() && !are_on_same_filesystem(root, path) => disk_availability(path),
+        _ => [bytes, inodes],
     };
-    tokio::task::spawn_blocking(read).await.unwrap_or_default()
+    [Availability::default(), bytes, inodes, image_bytes, image_inodes, Availability::default()]
 }
 
 /// Returns whether two paths share their free space. Does blocking I/O.
 pub(crate) fn are_on_same_filesystem(one: &Path, other: &Path) -> bool {
-    let device = |path: &Path| path.metadata().ok().map(|found| found.dev());
-    device(one).is_some_and(|own| Some(own) == device(other))
-        || disk_availability(one)[0].is_same_filesystem(disk_availability(other)[0])
+    if let Ok(one) = one.metadata()
+        && let Ok(other) = other.metadata()
+        && one.dev() == other.dev()
+    {
+        return true;
+    }
+
+    let [one_bytes, _] = disk_availability(one);
+    let [other_bytes, _] = disk_availability(other);
+    one_bytes.is_same_filesystem(other_bytes)
 }
 
 /// Returns the available bytes and inodes of the filesystem with the writable layers, if the runtime keeps them
 /// apart from its images.
 pub(crate) async fn container_fs_availability(images: &dyn ImageService) -> Option<[Availability; 2]> {
     let path = image_usage(images).await?.container_fs?;
-    tokio::task::spawn_blocking(move || path.exists().then(|| disk_availability(&path))).await.ok()?
+    tokio::task::spawn_blocking(move || if path.exists() { Some(disk_availability(&path)) } else { None })
+        .await
+        .unwrap_or_default()
 }
 
 /// Returns the number of PIDs still available, and the kernel's PID limit.
 pub(crate) fn pid_availability() -> Availability {
-    let running = read_trimmed("/proc/loadavg")
-        .split_whitespace()
-        .nth(3)
-        .and_then(|s| s.split_once('/')?.1.parse().ok());
-    let all = read_trimmed("/proc/sys/kernel/pid_max").parse().unwrap_or_default();
-    Availability { available: u64::saturating_sub(all, running.unwrap_or_default()), capacity: all }
+    let used = thread_count().unwrap_or_default();
+    let capacity: u64 = read_trimmed("/proc/sys/kernel/pid_max").parse().unwrap_or_default();
+    Availability { available: capacity.saturating_sub(used), capacity }
+}
+
+/// Returns the number of threads on the host, each of which takes a PID.
+fn thread_count() -> Option<u64> {
+    // The fourth field has the form `RUNNABLE/TOTAL`.
+    let load = read_trimmed("/proc/loadavg");
+    let (_runnable, total) = load.split_whitespace().nth(3)?.split_once('/')?;
+    total.parse().ok()
 }

@@ -119,6 +119,7 @@ struct NotifyOnDrop(Sender<Option<Result<AnyOutput>>>);
 
 impl Drop for NotifyOnDrop {
     fn drop(&mut self) {
+        // The receiver is gone if it has been woken already.
         let _ = self.0.send(None);
     }
 }

@@ -6,18 +6,22 @@ pub(crate) type CpuSet = BTreeSet<u32>;
 
 /// Parses a list such as `0-3,7`. IDs have 16 bits, which bounds the size of a range.
 pub(crate) fn parse_list(text: &str) -> Option<BTreeSet<u32>> {
-    let id = |text: &str| text.trim().parse::<u16>().ok().map(u32::from);
     let mut ids = BTreeSet::new();
     for range in text.trim().split_terminator(',') {
         let (first, last) = range.split_once('-').unwrap_or((range, range));
-        ids.extend(Some(id(first)?..=id(last)?).filter(|range| !range.is_empty())?);
+        let first: u16 = first.trim().parse().ok()?;
+        let last: u16 = last.trim().parse().ok()?;
+        if first > last {
+            return None;
+        }
+        ids.extend(u32::from(first)..=u32::from(last));
     }
     Some(ids)
 }
 
 /// Formats IDs as a list such as `0-3,7`.
 pub(crate) fn format_list(ids: &BTreeSet<u32>) -> String {
-    let ids = Vec::from_iter(ids.iter().copied());
+    let ids: Vec<u32> = ids.iter().copied().collect();
     let ranges = ids.chunk_by(|id, next| id + 1 == *next).map(|run| match run {
         [first, .., last] => format!("{first}-{last}"),
         single => single.iter().map(u32::to_string).collect(),

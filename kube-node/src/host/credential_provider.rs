@@ -54,7 +54,7 @@ impl CredentialProviders {
     /// Returns [`Error::Invalid`] with the file and the cause if the configuration is invalid or a plugin
     /// binary is missing.
     pub fn load(config: &Path, bin_dir: &Path) -> Result<Self> {
-        let providers = config::read(config).map_err(Error::Invalid)?;
+        let providers = config::read(config).map_err(|error| Error::Invalid(error.to_string()))?;
         let plugins = providers.into_iter().map(|provider| CredentialProviderPlugin::new(provider, bin_dir));
         Ok(Self { plugins: Arc::new(plugins.collect::<Result<_>>()?), home_dirs: Vec::new() })
     }

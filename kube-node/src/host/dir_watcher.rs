@@ -22,20 +22,20 @@ impl DirWatcher {
     /// Watches a directory for these kinds of events.
     #[expect(deprecated, reason = "an owned descriptor upholds what the unsafe successor asks for")]
     pub(crate) fn for_dir(dir: &Path, kinds: InotifyEvents) -> Result<Self> {
-        let watch = || AsyncFd::new(inotify(dir, kinds)?);
-        let events = watch().map_err(Error::io(format!("watch {}", dir.display())))?;
+        let events = inotify(dir, kinds)
+            .map_err(std::io::Error::from)
+            .and_then(AsyncFd::new)
+            .map_err(Error::io(format!("watch {}", dir.display())))?;
         Ok(Self { events })
     }
 
     /// Waits until the directory has changed since the previous call.
     pub(crate) async fn changed(&mut self) -> Result<()> {
-        let wait = async {
-            let mut ready = self.events.readable().await?;
-            // Drain the events without parsing them, because the caller rereads the file anyway.
-            let mut events = [0_u8; 4096];
-            while ready.try_io(|fd| Ok(rustix::io::read(fd.get_ref(), &mut events)?)).is_ok() {}
-            Ok(())
-        };
-        wait.await.map_err(Error::io("watch a log"))
+        let mut ready = self.events.readable().await.map_err(Error::io("watch a log"))?;
+
+        // Drain the events without parsing them, because the caller rereads the file anyway.
+        let mut events = [0_u8; 4096];
+        while ready.try_io(|fd| Ok(rustix::io::read(fd.get_ref(), &mut events)?)).is_ok() {}
+        Ok(())
     }
 }

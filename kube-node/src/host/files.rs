@@ -3,7 +3,7 @@
 use std::{
     fs::{DirBuilder, File, OpenOptions},
     io::{self, ErrorKind},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
+    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
     path::Path,
 };
 
@@ -14,15 +14,30 @@ pub(crate) fn make_private(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o750).create(path)
 }
 
+/// Creates the directory that contains `path`, as [`make_private`] does.
+pub(crate) fn make_private_parent(path: &Path) -> io::Result<()> {
+    match path.parent() {
+        Some(parent) => make_private(parent),
+        None => Ok(()),
+    }
+}
+
 /// Opens a file that is shared with containers, which must be a regular file. Does not block if a container
 /// holds a file lease on it.
 pub(crate) fn open_shared(path: &Path, options: &mut OpenOptions) -> io::Result<File> {
     let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK;
     let file = options.custom_flags(flags.bits().cast_signed()).open(path)?;
-    match file.metadata()?.is_file() {
-        true => Ok(file),
-        false => Err(ErrorKind::InvalidInput.into()),
+    if !file.metadata()?.is_file() {
+        return Err(ErrorKind::InvalidInput.into());
     }
+    Ok(file)
+}
+
+/// Returns whether two paths exist and lead to the same file or directory.
+pub(crate) fn is_same_file(one: &Path, other: &Path) -> bool {
+    let Ok(one) = one.metadata() else { return false };
+    let Ok(other) = other.metadata() else { return false };
+    one.dev() == other.dev() && one.ino() == other.ino()
 }
 
 /// Reads a one-line file of `/proc`, `/sys` or `/etc`. An unreadable one gives an empty string.

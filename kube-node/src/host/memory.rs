@@ -21,12 +21,18 @@ pub(crate) fn meminfo_bytes(text: &str, name: &str) -> i64 {
 
 /// Reads a `hugepages` directory of sysfs, and returns the bytes in each pool by resource name.
 pub(crate) fn read_huge_pages(dir: &Path) -> BTreeMap<String, i64> {
-    let pool = |entry: std::fs::DirEntry| {
-        let name = entry.file_name().into_string().ok()?;
-        let size = name.strip_circumfix("hugepages-", "kB")?.parse::<i64>().ok()?.checked_mul(1024)?;
-        let pages =
-            std::fs::read_to_string(entry.path().join("nr_hugepages")).ok()?.trim().parse::<i64>().ok()?;
-        Some((format!("hugepages-{}", quantity::from_bytes(size).0), pages.checked_mul(size)?))
-    };
-    std::fs::read_dir(dir).into_iter().flatten().flatten().filter_map(pool).collect()
+    // A kernel without huge pages has no such directory.
+    let Ok(entries) = std::fs::read_dir(dir) else { return BTreeMap::new() };
+    entries.flatten().filter_map(|entry| read_pool(&entry.path())).collect()
+}
+
+/// Reads a directory such as `hugepages-2048kB`, and returns the pool's resource name and bytes.
+fn read_pool(dir: &Path) -> Option<(String, i64)> {
+    let name = dir.file_name()?.to_str()?;
+    let page_kib: i64 = name.strip_circumfix("hugepages-", "kB")?.parse().ok()?;
+    let page_bytes = page_kib.checked_mul(1024)?;
+    let pages: i64 = std::fs::read_to_string(dir.join("nr_hugepages")).ok()?.trim().parse().ok()?;
+
+    let resource = format!("hugepages-{}", quantity::from_bytes(page_bytes).0);
+    Some((resource, pages.checked_mul(page_bytes)?))
 }

@@ -35,8 +35,13 @@ impl NodeSet {
 
     /// Returns the non-empty subsets, narrowest first, and among those the ones with the lowest IDs.
     pub(crate) fn subsets(self) -> Vec<Self> {
-        let masks = std::iter::successors(Some(self.0), |mask| Some(mask.checked_sub(1)? & self.0));
-        let mut subsets: Vec<Self> = masks.filter(|mask| *mask != 0).map(Self).collect();
+        let mut subsets = Vec::new();
+        let mut mask = self.0;
+        while mask != 0 {
+            subsets.push(Self(mask));
+            // This counts down in only the bits of the set, and so visits each subset once.
+            mask = (mask - 1) & self.0;
+        }
         subsets.sort_unstable_by_key(|subset| (subset.len(), *subset));
         subsets
     }

@@ -47,26 +47,33 @@ fn read_list(path: &Path) -> CpuSet {
     parse_list(&read(path)).unwrap_or_default()
 }
 
+fn read_lowest_id(path: &Path) -> Option<u32> {
+    read_list(path).first().copied()
+}
+
 impl Topology {
     /// Reads the topology from `sys` and `proc` under `root`. Does blocking I/O.
     pub(crate) fn read(root: &Path) -> Self {
         let nodes = read_nodes(root);
         let system = root.join("sys/devices/system");
-        let cpus_of = |node: &u32| (*node, read_list(&system.join(format!("node/node{node}/cpulist"))));
-        let node_cpus: Vec<(u32, CpuSet)> = nodes.keys().map(cpus_of).collect();
-        let cpus = read_list(&system.join("cpu/online")).into_iter().map(|id| {
+
+        let mut node_by_cpu = BTreeMap::new();
+        for &node in nodes.keys() {
+            for id in read_list(&system.join(format!("node/node{node}/cpulist"))) {
+                node_by_cpu.entry(id).or_insert(node);
+            }
+        }
+
+        let mut cpus = BTreeMap::new();
+        for id in read_list(&system.join("cpu/online")) {
             let dir = system.join(format!("cpu/cpu{id}"));
-            let lowest = |file| read_list(&dir.join(file)).first().copied();
-            let socket = lowest("topology/core_siblings_list").unwrap_or(0);
-            let cpu = Cpu {
-                node: node_cpus.iter().find(|(_, cpus)| cpus.contains(&id)).map_or(0, |(node, _)| *node),
-                socket,
-                cache: lowest("cache/index3/shared_cpu_list").unwrap_or(socket),
-                core: lowest("topology/thread_siblings_list").unwrap_or(id),
-            };
-            (id, cpu)
-        });
-        Self { cpus: cpus.collect(), nodes }
+            let node = node_by_cpu.get(&id).copied().unwrap_or(0);
+            let socket = read_lowest_id(&dir.join("topology/core_siblings_list")).unwrap_or(0);
+            let cache = read_lowest_id(&dir.join("cache/index3/shared_cpu_list")).unwrap_or(socket);
+            let core = read_lowest_id(&dir.join("topology/thread_siblings_list")).unwrap_or(id);
+            cpus.insert(id, Cpu { node, socket, cache, core });
+        }
+        Self { cpus, nodes }
     }
 
     pub(crate) fn all_cpus(&self) -> CpuSet {
@@ -110,15 +117,23 @@ pub(crate) fn read_nodes(root: &Path) -> BTreeMap<u32, NumaNode> {
         let memory = read_memory(&root.join("proc/meminfo"), &root.join("sys/kernel/mm/hugepages"));
         return [(0, NumaNode { memory, distances: BTreeMap::new() })].into();
     }
-    let used = &read_list(&dir.join("has_cpu")) | &read_list(&dir.join("has_memory"));
-    let nodes = used.into_iter().map(|id| {
-        let dir = dir.join(format!("node{id}"));
-        let distances = read(&dir.join("distance"));
-        let distances = distances.split_whitespace().map_while(|distance| distance.parse().ok());
-        let memory = read_memory(&dir.join("meminfo"), &dir.join("hugepages"));
-        (id, NumaNode { memory, distances: online.iter().copied().zip(distances).collect() })
-    });
-    nodes.collect()
+
+    let with_cpus = read_list(&dir.join("has_cpu"));
+    let with_memory = read_list(&dir.join("has_memory"));
+    with_cpus
+        .union(&with_memory)
+        .map(|&id| (id, read_node(&dir.join(format!("node{id}")), &online)))
+        .collect()
+}
+
+fn read_node(dir: &Path, online: &CpuSet) -> NumaNode {
+    // The file has one distance for each online node, in the order of their IDs.
+    let text = read(&dir.join("distance"));
+    let distances = text.split_whitespace().map_while(|distance| distance.parse().ok());
+    NumaNode {
+        memory: read_memory(&dir.join("meminfo"), &dir.join("hugepages")),
+        distances: online.iter().copied().zip(distances).collect(),
+    }
 }
 
 fn read_memory(meminfo: &Path, huge_pages: &Path) -> MemoryAmounts {

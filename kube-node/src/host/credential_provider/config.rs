@@ -1,12 +1,16 @@
 //! Parses and validates a `CredentialProviderConfig`.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
+use kube_api_values::yaml;
 use serde::{Deserialize, Deserializer};
 
+/// The supported versions of both the configuration's and the plugins' API group.
 const VERSIONS: [&str; 3] = ["v1", "v1beta1", "v1alpha1"];
+/// The extensions of the files that are read from a configuration directory.
+const EXTENSIONS: [&str; 3] = ["json", "yaml", "yml"];
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -16,9 +20,11 @@ struct CredentialProviderConfig {
     providers: Vec<CredentialProviderSpec>,
 }
 
+/// The configuration of one plugin.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct CredentialProviderSpec {
+    /// The file name of the plugin's binary.
     pub(super) name: String,
     pub(super) match_images: Vec<String>,
     pub(super) default_cache_duration: GoDuration,
@@ -28,6 +34,7 @@ pub(super) struct CredentialProviderSpec {
     pub(super) token_attributes: Option<TokenAttributes>,
 }
 
+/// An environment variable of a plugin. `Debug` omits its value.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ExecEnvVar {
@@ -54,6 +61,7 @@ pub(crate) struct TokenAttributes {
     pub(crate) optional_service_account_annotation_keys: Vec<String>,
 }
 
+/// Selects whether credentials are cached for one token, or for all tokens of a service account.
 #[derive(Debug, PartialEq, Deserialize)]
 pub(super) enum ServiceAccountTokenCacheType {
     Token,
@@ -72,56 +80,88 @@ impl<'de> Deserialize<'de> for GoDuration {
     }
 }
 
+/// A configuration file or directory cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {kind}", path.display())]
+pub(super) struct ConfigError {
+    path: PathBuf,
+    kind: ConfigErrorKind,
+}
+
+impl ConfigError {
+    fn new(path: &Path, kind: impl Into<ConfigErrorKind>) -> Self {
+        Self { path: path.to_owned(), kind: kind.into() }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+enum ConfigErrorKind {
+    #[error(transparent)]
+    Read(#[from] io::Error),
+    #[error(transparent)]
+    Parse(#[from] yaml::Error),
+    #[error("expected a CredentialProviderConfig of kubelet.config.k8s.io/v1")]
+    UnsupportedDocument,
+    #[error("provider {name:?}: {message}")]
+    InvalidProvider { name: String, message: &'static str },
+    #[error("duplicate provider name {0:?}")]
+    DuplicateProvider(String),
+    #[error("at least one provider is required")]
+    NoProviders,
+}
+
 /// Reads the providers from a file, or from a directory's files in name order.
-pub(super) fn read(path: &Path) -> Result<Vec<CredentialProviderSpec>, String> {
+pub(super) fn read(path: &Path) -> Result<Vec<CredentialProviderSpec>, ConfigError> {
+    let files = config_files(path).map_err(|error| ConfigError::new(path, error))?;
+
     let mut providers: Vec<CredentialProviderSpec> = Vec::new();
-    for file in config_files(path).map_err(|error| format!("{}: {error}", path.display()))? {
-        let with_path = |cause: String| format!("{}: {cause}", file.display());
-        for provider in
-            parse(&kube_shared_base::text::read(&file).map_err(|error| with_path(error.to_string()))?)
-                .map_err(with_path)?
-        {
+    for file in files {
+        for provider in read_file(&file).map_err(|kind| ConfigError::new(&file, kind))? {
             if providers.iter().any(|other| other.name == provider.name) {
-                return Err(with_path(format!("duplicate provider name {:?}", provider.name)));
+                return Err(ConfigError::new(&file, ConfigErrorKind::DuplicateProvider(provider.name)));
             }
             providers.push(provider);
         }
     }
+
     if providers.is_empty() {
-        Err(format!("{}: at least one provider is required", path.display()))
-    } else {
-        Ok(providers)
+        return Err(ConfigError::new(path, ConfigErrorKind::NoProviders));
     }
+    Ok(providers)
 }
 
-fn config_files(path: &Path) -> std::io::Result<Vec<PathBuf>> {
+fn config_files(path: &Path) -> io::Result<Vec<PathBuf>> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
-    let mut files =
-        fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<std::io::Result<Vec<_>>>()?;
-    files.retain(|file| {
-        file.is_file()
-            && file.extension().is_some_and(|extension| {
-                ["json", "yaml", "yml"].iter().any(|supported| extension == *supported)
-            })
-    });
+
+    let mut files = Vec::new();
+    for entry in fs::read_dir(path)? {
+        let file = entry?.path();
+        let extension = file.extension().unwrap_or_default();
+        if file.is_file() && EXTENSIONS.iter().any(|supported| extension == *supported) {
+            files.push(file);
+        }
+    }
     files.sort_unstable();
     Ok(files)
 }
 
-fn parse(text: &str) -> Result<Vec<CredentialProviderSpec>, String> {
-    let document: CredentialProviderConfig =
-        kube_api_values::yaml::from_str(text).map_err(|error| error.to_string())?;
+fn read_file(file: &Path) -> Result<Vec<CredentialProviderSpec>, ConfigErrorKind> {
+    let text = kube_shared_base::text::read(file)?;
+    let document: CredentialProviderConfig = yaml::from_str(&text)?;
     if document.kind != "CredentialProviderConfig"
         || !is_supported_version(&document.api_version, "kubelet.config.k8s.io/")
     {
-        return Err("expected a CredentialProviderConfig of kubelet.config.k8s.io/v1".to_owned());
+        return Err(ConfigErrorKind::UnsupportedDocument);
     }
-    match document.providers.iter().find_map(|provider| Some((provider, provider.validation_error()?))) {
-        Some((provider, message)) => Err(format!("provider {:?}: {message}", provider.name)),
-        None => Ok(document.providers),
+
+    for provider in &document.providers {
+        if let Some(message) = provider.validation_error() {
+            return Err(ConfigErrorKind::InvalidProvider { name: provider.name.clone(), message });
+        }
     }
+    Ok(document.providers)
 }
 
 fn is_supported_version(text: &str, group: &str) -> bool {
@@ -129,35 +169,30 @@ fn is_supported_version(text: &str, group: &str) -> bool {
 }
 
 impl CredentialProviderSpec {
+    /// Returns the validation message of the first rule that the provider breaks.
     fn validation_error(&self) -> Option<&'static str> {
-        let token =
-            |is_invalid: fn(&TokenAttributes) -> bool| self.token_attributes.as_ref().is_some_and(is_invalid);
-        let checks = [
-            (
-                matches!(&*self.name, "" | "." | "..") || self.name.contains(['/', ' ']),
-                "the name must be a file name without spaces",
-            ),
-            (
-                !is_supported_version(&self.api_version, "credentialprovider.kubelet.k8s.io/"),
-                "unsupported apiVersion",
-            ),
-            (self.match_images.is_empty(), "at least one item in matchImages is required"),
-            (
-                token(|_| true) && !self.api_version.ends_with("/v1"),
-                "tokenAttributes needs credentialprovider.kubelet.k8s.io/v1",
-            ),
-            (
-                token(|token| token.service_account_token_audience.is_empty()),
-                "serviceAccountTokenAudience is required",
-            ),
-            (
-                token(|token| {
-                    !token.require_service_account
-                        && !token.required_service_account_annotation_keys.is_empty()
-                }),
-                "requiredServiceAccountAnnotationKeys needs requireServiceAccount",
-            ),
-        ];
-        checks.into_iter().find_map(|(is_invalid, message)| is_invalid.then_some(message))
+        // The name is joined to the directory of the binaries, and must not lead out of it.
+        if matches!(self.name.as_str(), "" | "." | "..") || self.name.contains(['/', ' ']) {
+            return Some("the name must be a file name without spaces");
+        }
+        if !is_supported_version(&self.api_version, "credentialprovider.kubelet.k8s.io/") {
+            return Some("unsupported apiVersion");
+        }
+        if self.match_images.is_empty() {
+            return Some("at least one item in matchImages is required");
+        }
+
+        if let Some(token) = &self.token_attributes {
+            if !self.api_version.ends_with("/v1") {
+                return Some("tokenAttributes needs credentialprovider.kubelet.k8s.io/v1");
+            }
+            if token.service_account_token_audience.is_empty() {
+                return Some("serviceAccountTokenAudience is required");
+            }
+            if !token.require_service_account && !token.required_service_account_annotation_keys.is_empty() {
+                return Some("requiredServiceAccountAnnotationKeys needs requireServiceAccount");
+            }
+        }
+        None
     }
 }

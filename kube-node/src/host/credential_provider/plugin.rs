@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -10,6 +10,7 @@ use rustix::fs::Access;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::process::{ChildStdin, Command};
 use tokio::time::Instant;
 
 use super::config::{CredentialProviderSpec, GoDuration, ServiceAccountTokenCacheType, TokenAttributes};
@@ -33,6 +34,24 @@ pub(crate) struct ServiceAccountInfo {
     pub(crate) annotations: BTreeMap<String, String>,
 }
 
+/// A plugin has provided no usable credentials.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ProvideError {
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error("timed out")]
+    TimedOut,
+    #[error("{status}: {stderr:.1000}")]
+    Exited { status: ExitStatus, stderr: String },
+    /// The parser's error is left out, since it might quote a password.
+    #[error("its output is not a valid CredentialProviderResponse")]
+    MalformedResponse,
+    #[error("its output is not a CredentialProviderResponse of {expected_version}")]
+    UnexpectedResponse { expected_version: String },
+    #[error("it returned the service account token as the password, which needs cacheType Token")]
+    TokenAsPassword,
+}
+
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct CredentialProviderResponse {
@@ -43,6 +62,7 @@ struct CredentialProviderResponse {
     auth: Option<CredentialsByRegistry>,
 }
 
+/// The images for which a response may be reused.
 #[derive(Clone, Copy, Deserialize)]
 enum CacheKeyType {
     Image,
@@ -50,10 +70,16 @@ enum CacheKeyType {
     Global,
 }
 
+struct CacheEntry {
+    expires_at: Instant,
+    auths: CredentialsByRegistry,
+}
+
+/// A plugin's binary, with the cache of its responses.
 pub(crate) struct CredentialProviderPlugin {
     provider: CredentialProviderSpec,
     binary: PathBuf,
-    cache: Mutex<BTreeMap<String, (Instant, CredentialsByRegistry)>>,
+    cache: Mutex<BTreeMap<String, CacheEntry>>,
     /// Lets the replicas of a pod share one run of the plugin, while other images and accounts do not wait for it.
     locks: KeyedLocks<String>,
 }
@@ -65,14 +91,13 @@ impl std::fmt::Debug for CredentialProviderPlugin {
 }
 
 impl CredentialProviderPlugin {
+    /// Fails unless the provider's binary in `bin_dir` is executable.
     pub(super) fn new(provider: CredentialProviderSpec, bin_dir: &Path) -> Result<Self> {
         let binary = bin_dir.join(&provider.name);
-        match rustix::fs::access(&binary, Access::EXEC_OK) {
-            Ok(()) => Ok(Self { provider, binary, cache: Mutex::default(), locks: KeyedLocks::default() }),
-            Err(error) => {
-                Err(Error::Invalid(format!("credential provider plugin {}: {error}", binary.display())))
-            }
+        if let Err(error) = rustix::fs::access(&binary, Access::EXEC_OK) {
+            return Err(Error::Invalid(format!("credential provider plugin {}: {error}", binary.display())));
         }
+        Ok(Self { provider, binary, cache: Mutex::default(), locks: KeyedLocks::default() })
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -92,38 +117,42 @@ impl CredentialProviderPlugin {
         &self,
         image: &str,
         account: Option<&ServiceAccountInfo>,
-    ) -> Result<CredentialsByRegistry, String> {
-        let key = |kind| self.cache_key(kind, image, account);
-        let _guard = self.locks.lock(&key(CacheKeyType::Image)).await;
+    ) -> Result<CredentialsByRegistry, ProvideError> {
+        let _guard = self.locks.lock(&self.cache_key(CacheKeyType::Image, image, account)).await;
         if let Some(auths) = self.cached(image, account) {
             return Ok(auths);
         }
 
         let response = self.request_credentials(image, account).await?;
         let auths = response.auth.unwrap_or_default();
-        let ttl = response.cache_duration.unwrap_or(self.provider.default_cache_duration);
-        let is_token = |auth: &Value| account.is_some_and(|account| auth["password"] == *account.token);
-        if !self.caches_by_token() && auths.values().any(is_token) {
-            return Err("it returned the service account token as the password, which needs cacheType Token"
-                .to_owned());
+
+        // Cached for the whole account, one pod's token would become the password of other pods.
+        if !self.caches_by_token()
+            && let Some(account) = account
+            && auths.values().any(|auth| auth["password"] == *account.token)
+        {
+            return Err(ProvideError::TokenAsPassword);
         }
 
+        let GoDuration(ttl) = response.cache_duration.unwrap_or(self.provider.default_cache_duration);
         let mut cache = self.cache.lock();
-        if let Some(expires_at) =
-            Instant::now().checked_add(ttl.0).filter(|_| cache.len() < MAX_CACHE_ENTRIES)
+        if cache.len() < MAX_CACHE_ENTRIES
+            && let Some(expires_at) = Instant::now().checked_add(ttl)
         {
-            cache.insert(key(response.cache_key_type), (expires_at, auths.clone()));
+            let key = self.cache_key(response.cache_key_type, image, account);
+            cache.insert(key, CacheEntry { expires_at, auths: auths.clone() });
         }
         Ok(auths)
     }
 
+    /// Drops the expired entries, and returns the most specific one that applies.
     fn cached(&self, image: &str, account: Option<&ServiceAccountInfo>) -> Option<CredentialsByRegistry> {
         let mut cache = self.cache.lock();
-        cache.retain(|_, (expires_at, _)| *expires_at > Instant::now());
+        cache.retain(|_, entry| entry.expires_at > Instant::now());
+
         let kinds = [CacheKeyType::Image, CacheKeyType::Registry, CacheKeyType::Global];
-        let (_, auths) =
-            kinds.into_iter().find_map(|kind| cache.get(&self.cache_key(kind, image, account)))?;
-        Some(auths.clone())
+        let entry = kinds.into_iter().find_map(|kind| cache.get(&self.cache_key(kind, image, account)))?;
+        Some(entry.auths.clone())
     }
 
     fn caches_by_token(&self) -> bool {
@@ -139,63 +168,82 @@ impl CredentialProviderPlugin {
             CacheKeyType::Registry => image.split('/').next().unwrap_or(image),
             CacheKeyType::Global => "",
         };
-        let whose = account.map(|account| {
-            (&account.uid, &account.annotations, self.caches_by_token().then_some(&account.token))
-        });
-        format!("{scope} {whose:?}")
+        let Some(ServiceAccountInfo { uid, token, annotations }) = account else {
+            return scope.to_owned();
+        };
+
+        if self.caches_by_token() {
+            format!("{scope} {uid:?} {annotations:?} {token:?}")
+        } else {
+            format!("{scope} {uid:?} {annotations:?}")
+        }
     }
 
     async fn request_credentials(
         &self,
         image: &str,
         account: Option<&ServiceAccountInfo>,
-    ) -> Result<CredentialProviderResponse, String> {
+    ) -> Result<CredentialProviderResponse, ProvideError> {
         let version = &self.provider.api_version;
         let mut request = json!({"apiVersion": version, "kind": "CredentialProviderRequest", "image": image});
         if let Some(account) = account {
             request["serviceAccountToken"] = json!(account.token);
             request["serviceAccountAnnotations"] = json!(account.annotations);
         }
-        let output = tokio::time::timeout(EXEC_TIMEOUT, self.run(format!("{request}\n"))).await;
-        let output = output.map_err(|_| "timed out")?.map_err(|error| error.to_string())?;
-        // Discard the error from parsing the plugin's response, since it might quote a password.
-        let response: CredentialProviderResponse = serde_json::from_slice(&output)
-            .map_err(|_| "its output is not a valid CredentialProviderResponse")?;
-        match response.kind == "CredentialProviderResponse" && response.api_version == *version {
-            true => Ok(response),
-            false => Err(format!("its output is not a CredentialProviderResponse of {version}")),
+
+        let output = tokio::time::timeout(EXEC_TIMEOUT, self.run(format!("{request}\n")))
+            .await
+            .map_err(|_| ProvideError::TimedOut)??;
+
+        let response: CredentialProviderResponse =
+            serde_json::from_slice(&output).map_err(|_| ProvideError::MalformedResponse)?;
+        if response.kind != "CredentialProviderResponse" || response.api_version != *version {
+            return Err(ProvideError::UnexpectedResponse { expected_version: version.clone() });
         }
+        Ok(response)
     }
 
-    async fn run(&self, request: String) -> std::io::Result<Vec<u8>> {
-        let mut command = tokio::process::Command::new(&self.binary);
-        command.args(self.provider.args.iter().flatten());
-        command.envs(self.provider.env.iter().flatten().map(|variable| (&variable.name, &variable.value)));
-        let mut child = command
+    /// Runs the binary with `request` on its stdin, and returns its stdout. Cancelling kills the process.
+    async fn run(&self, request: String) -> Result<Vec<u8>, ProvideError> {
+        let env = self.provider.env.iter().flatten().map(|variable| (&variable.name, &variable.value));
+        let mut child = Command::new(&self.binary)
+            .args(self.provider.args.iter().flatten())
+            .envs(env)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .kill_on_drop(true)
             .spawn()?;
-        let stdin = child.stdin.take();
-        // Ignore write errors, because a plugin need not read its request.
-        let write = async move { stdin?.write_all(request.as_bytes()).await.ok() };
-        let (_, output, errors) =
-            tokio::join!(write, read_bounded(child.stdout.take()), read_bounded(child.stderr.take()));
-        match child.wait().await? {
-            status if status.success() => Ok(output),
-            status => Err(std::io::Error::other(format!(
-                "{status}: {:.1000}",
-                String::from_utf8_lossy(&errors).trim()
-            ))),
+
+        // Serve all pipes at once, because the plugin blocks on one that is full.
+        let ((), stdout, stderr) = tokio::join!(
+            write_request(child.stdin.take(), request),
+            read_bounded(child.stdout.take()),
+            read_bounded(child.stderr.take()),
+        );
+
+        let status = child.wait().await?;
+        if !status.success() {
+            let stderr = String::from_utf8_lossy(&stderr).trim().to_owned();
+            return Err(ProvideError::Exited { status, stderr });
         }
+        Ok(stdout)
+    }
+}
+
+/// Writes the request, and closes the pipe.
+async fn write_request(stdin: Option<ChildStdin>, request: String) {
+    if let Some(mut stdin) = stdin {
+        // Ignore write errors, because a plugin need not read its request.
+        let _ = stdin.write_all(request.as_bytes()).await;
     }
 }
 
 async fn read_bounded(output: Option<impl AsyncRead + Unpin>) -> Vec<u8> {
     let mut bytes = Vec::new();
     if let Some(output) = output {
-        let _partial_read = output.take(MAX_OUTPUT_BYTES).read_to_end(&mut bytes).await;
+        // A read error truncates the output, which then fails to parse.
+        let _ = output.take(MAX_OUTPUT_BYTES).read_to_end(&mut bytes).await;
     }
     bytes
 }

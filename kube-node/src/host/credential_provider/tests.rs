@@ -78,6 +78,7 @@ async fn credential_provider_cache_is_per_service_account() {
             .provide("a.test/x", Some(&account("3", "secret")))
             .await
             .unwrap_err()
+            .to_string()
             .contains("cacheType Token")
     );
 }
@@ -96,9 +97,12 @@ async fn credential_provider_errors_name_their_cause() {
         assert!(error.contains(expected), "{error}");
     }
     let (failing, _dir) = plugin(&CONFIG.replace("cat $DIR/answer", "echo no role >&2; exit 3"), "");
-    assert_eq!(failing.unwrap().provide("a.test/x", None).await.unwrap_err(), "exit status: 3: no role");
+    assert_eq!(
+        failing.unwrap().provide("a.test/x", None).await.unwrap_err().to_string(),
+        "exit status: 3: no role"
+    );
     let (garbled, _dir) = plugin(CONFIG, r#""cacheKeyType": "secret""#);
-    assert!(!garbled.unwrap().provide("a.test/x", None).await.unwrap_err().contains("secret"));
+    assert!(!garbled.unwrap().provide("a.test/x", None).await.unwrap_err().to_string().contains("secret"));
 }
 
 #[tokio::test]

@@ -10,6 +10,9 @@ use super::{
 };
 use crate::{Error, Result, host::rpc::PluginConnection};
 
+const GET_INFO: &str = "/pluginregistration.Registration/GetInfo";
+const NOTIFY_STATUS: &str = "/pluginregistration.Registration/NotifyRegistrationStatus";
+
 /// The timeout for registration calls to a plugin.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The initial retry backoff, which doubles up to `MAX_BACKOFF`.
@@ -30,16 +33,18 @@ pub(super) async fn run_plugin_registration(
     loop {
         match try_register(socket, handlers, socket_removed).await {
             Ok(None) => return,
-            Ok(Some((handler, plugin))) => {
+            Ok(Some(RegisteredPlugin { handler, plugin })) => {
                 tracing::info!(name = plugin.name, "plugin registered");
                 socket_removed.cancelled().await;
                 tracing::info!(name = plugin.name, "plugin deregistered");
-                return handler.deregister(&plugin);
+                handler.deregister(&plugin);
+                return;
             }
             Err(error) => {
-                tracing::warn!(socket = %socket.display(), %error, "plugin registration failed");
+                tracing::warn!(socket = %socket.display(), %error, "plugin registration failed, retrying");
             }
         }
+
         if socket_removed.run_until_cancelled(tokio::time::sleep(backoff)).await.is_none() {
             return;
         }
@@ -47,7 +52,10 @@ pub(super) async fn run_plugin_registration(
     }
 }
 
-type RegisteredPlugin<'a> = (&'a Arc<dyn PluginHandler>, DiscoveredPlugin);
+struct RegisteredPlugin<'a> {
+    handler: &'a Arc<dyn PluginHandler>,
+    plugin: DiscoveredPlugin,
+}
 
 /// Performs one registration handshake. Returns `None` if the socket was removed before the plugin was registered.
 async fn try_register<'a>(
@@ -55,8 +63,11 @@ async fn try_register<'a>(
     handlers: &'a PluginHandlers,
     socket_removed: &CancellationToken,
 ) -> Result<Option<RegisteredPlugin<'a>>> {
-    let Some(response) = socket_removed.run_until_cancelled(get_info(socket)).await else { return Ok(None) };
-    let (link, _connection, info) = response?;
+    let Some(handshake) = socket_removed.run_until_cancelled(start_handshake(socket)).await else {
+        return Ok(None);
+    };
+    let Handshake { connection, task: _task, info } = handshake?;
+
     let endpoint = if info.endpoint.is_empty() { socket.to_owned() } else { info.endpoint.into() };
     let plugin = DiscoveredPlugin { name: info.name, endpoint, versions: info.versions };
     let registered = match handlers.get(info.kind.as_str()) {
@@ -64,22 +75,30 @@ async fn try_register<'a>(
         Some(handler) => handler.register(&plugin).await.map(|()| handler),
         None => Err(Error::Invalid(format!("no handler registered for plugin type: {}", info.kind))),
     };
-    let error = registered.as_ref().err().map(ToString::to_string).unwrap_or_default();
-    let status = RegistrationStatus { is_registered: registered.is_ok(), error };
-    let notify = link.call_with_timeout::<_, Empty>(
-        "/pluginregistration.Registration/NotifyRegistrationStatus",
-        status,
-        CALL_TIMEOUT,
-    );
+
+    let status = match &registered {
+        Ok(_) => RegistrationStatus { is_registered: true, error: String::new() },
+        Err(error) => RegistrationStatus { is_registered: false, error: error.to_string() },
+    };
+    let notify = connection.call_with_timeout::<_, Empty>(NOTIFY_STATUS, status, CALL_TIMEOUT);
     if let Some(Err(error)) = socket_removed.run_until_cancelled(notify).await {
         tracing::debug!(name = plugin.name, %error, "failed to notify a plugin of its registration status");
     }
-    registered.map(|handler| Some((handler, plugin)))
+
+    let handler = registered?;
+    Ok(Some(RegisteredPlugin { handler, plugin }))
 }
 
-async fn get_info(socket: &Path) -> Result<(PluginConnection, AbortOnDropHandle<()>, GetInfoResponse)> {
-    let (link, connection) = PluginConnection::connect(socket).await?;
-    let info =
-        link.call_with_timeout("/pluginregistration.Registration/GetInfo", Empty {}, CALL_TIMEOUT).await?;
-    Ok((link, connection, info))
+/// An open connection to a plugin that has answered `GetInfo`.
+struct Handshake {
+    connection: PluginConnection,
+    /// Closes the connection when dropped.
+    task: AbortOnDropHandle<()>,
+    info: GetInfoResponse,
+}
+
+async fn start_handshake(socket: &Path) -> Result<Handshake> {
+    let (connection, task) = PluginConnection::connect(socket).await?;
+    let info = connection.call_with_timeout(GET_INFO, Empty {}, CALL_TIMEOUT).await?;
+    Ok(Handshake { connection, task, info })
 }

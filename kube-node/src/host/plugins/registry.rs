@@ -62,51 +62,66 @@ impl PluginWatcher {
             let action = format!("read {}", dir.display());
             match blocking(move || scan_sockets(&dir).map_err(Error::io(action))).await {
                 Ok(found) => self.reconcile(found).await,
-                Err(error) => tracing::warn!(%error, "failed to scan the plugin registration directory"),
-            }
-            let changed = async {
-                let result = match changes {
-                    Ok(mut changes) => changes.changed().await,
-                    Err(error) => Err(error),
-                };
-                if result.is_err() {
-                    std::future::pending::<()>().await;
+                Err(error) => {
+                    tracing::warn!(%error, "failed to scan the plugin registration directory, retrying");
                 }
-            };
-            let _unchanged = tokio::time::timeout_at(next_poll(RESCAN_INTERVAL), changed).await;
+            }
+
+            // A change and the timeout both lead to the next scan.
+            let _ = tokio::time::timeout_at(next_poll(RESCAN_INTERVAL), wait_for_change(changes)).await;
         }
     }
 
     async fn watch(&self) -> Result<DirWatcher> {
         let dir = self.dir.clone();
-        // Node agents mount the other two as `hostPath` volumes that must exist.
-        let dirs = [dir.with_file_name("plugins"), dir.with_file_name("pods")];
-        let make = move || {
-            std::fs::create_dir_all(&dir).map_err(Error::io(format!("create {}", dir.display())))?;
-            dirs.iter()
-                .try_for_each(|dir| make_private(dir).map_err(Error::io(format!("create {}", dir.display()))))
-        };
-        blocking(make).await?;
+        blocking(move || create_dirs(&dir)).await?;
         DirWatcher::for_dir(&self.dir, WATCHED_EVENTS)
     }
 
     /// Deregisters the plugins whose sockets were removed or replaced, and registers the new ones.
     async fn reconcile(&mut self, found: BTreeMap<PathBuf, SocketFileId>) {
-        let is_gone =
-            |path: &PathBuf, plugin: &mut WatchedPluginSocket| found.get(path) != Some(&plugin.identity);
-        let removed: Vec<WatchedPluginSocket> =
-            self.plugins.extract_if(.., is_gone).map(|(_, plugin)| plugin).collect();
+        let removed: Vec<WatchedPluginSocket> = self
+            .plugins
+            .extract_if(.., |path, plugin| found.get(path) != Some(&plugin.identity))
+            .map(|(_, plugin)| plugin)
+            .collect();
         for plugin in removed {
             plugin.removed.cancel();
             // Wait for the deregistration, because a replacement plugin may have the same name.
             let _ended = plugin.task.await;
         }
+
         for (path, identity) in found {
             if let Entry::Vacant(slot) = self.plugins.entry(path) {
                 let plugin = spawn_registration(slot.key().clone(), identity, Arc::clone(&self.handlers));
                 slot.insert(plugin);
             }
         }
+    }
+}
+
+fn create_dirs(registration_dir: &Path) -> Result<()> {
+    std::fs::create_dir_all(registration_dir)
+        .map_err(Error::io(format!("create {}", registration_dir.display())))?;
+
+    // Node agents mount these as `hostPath` volumes that must exist.
+    for name in ["plugins", "pods"] {
+        let dir = registration_dir.with_file_name(name);
+        make_private(&dir).map_err(Error::io(format!("create {}", dir.display())))?;
+    }
+    Ok(())
+}
+
+/// Waits until the directory changes. If watching it fails, this waits forever, so that the caller falls back to
+/// polling instead of spinning.
+async fn wait_for_change(watcher: Result<DirWatcher>) {
+    let result = match watcher {
+        Ok(mut watcher) => watcher.changed().await,
+        Err(error) => Err(error),
+    };
+    if let Err(error) = result {
+        tracing::debug!(%error, "failed to watch the plugin registration directory, polling it instead");
+        std::future::pending::<()>().await;
     }
 }
 

@@ -11,9 +11,25 @@ use std::{
 const MAX_SOCKETS: usize = 256;
 const MAX_DEPTH: usize = 4;
 
-/// Identifies a socket file, to detect its replacement: device, inode, and modification time in seconds and
-/// nanoseconds.
-pub(super) type SocketFileId = (u64, u64, i64, i64);
+/// Identifies a socket file, to detect its replacement. The time is included because inodes are reused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct SocketFileId {
+    device: u64,
+    inode: u64,
+    modified_seconds: i64,
+    modified_nanos: i64,
+}
+
+impl SocketFileId {
+    fn new(meta: &fs::Metadata) -> Self {
+        Self {
+            device: meta.dev(),
+            inode: meta.ino(),
+            modified_seconds: meta.mtime(),
+            modified_nanos: meta.mtime_nsec(),
+        }
+    }
+}
 
 /// Lists the sockets in a directory and its subdirectories, skipping hidden entries.
 pub(super) fn scan_sockets(dir: &Path) -> io::Result<BTreeMap<PathBuf, SocketFileId>> {
@@ -34,7 +50,7 @@ fn scan_dir(dir: &Path, depth: usize, found: &mut BTreeMap<PathBuf, SocketFileId
             // An unreadable subdirectory must not hide the other sockets.
             let _unreadable = scan_dir(&entry.path(), depth - 1, found);
         } else if meta.file_type().is_socket() && found.len() < MAX_SOCKETS {
-            found.insert(entry.path(), (meta.dev(), meta.ino(), meta.mtime(), meta.mtime_nsec()));
+            found.insert(entry.path(), SocketFileId::new(&meta));
         }
     }
     Ok(())

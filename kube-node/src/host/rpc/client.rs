@@ -39,6 +39,8 @@ impl PluginConnection {
         let stream = super::connect(socket).await.map_err(|error| unavailable(socket, &error))?;
         let opened = handshake(TokioExecutor::new(), TokioIo::new(stream)).await;
         let (sender, connection) = opened.map_err(|error| unavailable(socket, &error))?;
+
+        // An error of the connection reaches the calls that it interrupts.
         let connection = tokio::spawn(async move { drop(connection.await) });
         Ok((Self(sender), AbortOnDropHandle::new(connection)))
     }
@@ -119,20 +121,8 @@ impl ReconnectingClient {
     /// Starts connecting in the background. `changed` is notified on every connect and disconnect.
     pub(crate) fn new(socket: PathBuf, changed: watch::Sender<()>) -> Self {
         let (connection_tx, connection) = watch::channel(None);
-        let path = socket.clone();
-        let connecting = async move {
-            loop {
-                if let Ok((connection, closed)) = PluginConnection::connect(&path).await {
-                    connection_tx.send_replace(Some(connection));
-                    changed.send_replace(());
-                    let _ended = closed.await;
-                    connection_tx.send_replace(None);
-                    changed.send_replace(());
-                }
-                tokio::time::sleep(RECONNECT_DELAY).await;
-            }
-        };
-        Self { socket, connection, _reconnect_task: AbortOnDropHandle::new(tokio::spawn(connecting)) }
+        let task = tokio::spawn(keep_connected(socket.clone(), connection_tx, changed));
+        Self { socket, connection, _reconnect_task: AbortOnDropHandle::new(task) }
     }
 
     pub(crate) fn socket(&self) -> &Path {
@@ -147,7 +137,31 @@ impl ReconnectingClient {
     pub(crate) async fn connection(&self) -> Result<PluginConnection> {
         let mut connection = self.connection.clone();
         let connected = tokio::time::timeout(CONNECT_TIMEOUT, connection.wait_for(Option::is_some)).await;
-        let connected = connected.ok().and_then(Result::ok).and_then(|connection| connection.clone());
-        connected.ok_or_else(|| unavailable(&self.socket, &"nobody answers"))
+        if let Ok(Ok(current)) = connected
+            && let Some(open) = &*current
+        {
+            return Ok(open.clone());
+        }
+        Err(unavailable(&self.socket, &"nobody answers"))
+    }
+}
+
+/// Connects to `socket` whenever there is no connection, and publishes the current one. Never returns.
+async fn keep_connected(
+    socket: PathBuf,
+    current: watch::Sender<Option<PluginConnection>>,
+    changed: watch::Sender<()>,
+) {
+    loop {
+        // A failure to connect is reported by the requests that wait for the connection.
+        if let Ok((connection, closed)) = PluginConnection::connect(&socket).await {
+            current.send_replace(Some(connection));
+            changed.send_replace(());
+
+            let _ended = closed.await;
+            current.send_replace(None);
+            changed.send_replace(());
+        }
+        tokio::time::sleep(RECONNECT_DELAY).await;
     }
 }

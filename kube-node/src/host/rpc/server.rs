@@ -21,20 +21,31 @@ use crate::{Error, Result, host::blocking::blocking};
 const MAX_CONNECTIONS: usize = 256;
 /// The delay between attempts to bind a socket.
 const LISTEN_RETRY_DELAY: Duration = Duration::from_secs(10);
+/// The delay after a failure to accept a connection.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Binds a Unix socket, replacing any stale socket file from an earlier kubelet.
 pub(crate) fn listen(socket: &Path) -> Result<UnixListener> {
-    let context = || format!("listen on {}", socket.display());
-    match std::fs::symlink_metadata(socket).map(|meta| meta.file_type()) {
-        Ok(kind) if kind.is_socket() || kind.is_symlink() => {
-            std::fs::remove_file(socket).map_err(Error::io(context()))?;
+    bind(socket).map_err(Error::io(format!("listen on {}", socket.display())))
+}
+
+fn bind(socket: &Path) -> io::Result<UnixListener> {
+    if let Ok(existing) = std::fs::symlink_metadata(socket) {
+        if !existing.file_type().is_socket() && !existing.is_symlink() {
+            return Err(io::Error::other("the path exists and is not a socket"));
         }
-        Ok(_) => return Err(Error::io(context())(io::Error::other("the path exists and is not a socket"))),
-        Err(_) => {}
+        std::fs::remove_file(socket)?;
     }
-    ShortSocketPath::new(socket)
-        .and_then(|short| UnixListener::bind(short.as_path()))
-        .map_err(Error::io(context()))
+
+    let short = ShortSocketPath::new(socket)?;
+    UnixListener::bind(short.as_path())
+}
+
+async fn create_dir_and_listen(socket: &Path) -> Result<UnixListener> {
+    let dir = socket.parent().unwrap_or(socket).to_owned();
+    blocking(move || std::fs::create_dir_all(&dir).map_err(Error::io(format!("create {}", dir.display()))))
+        .await?;
+    listen(socket)
 }
 
 /// Serves `handler` on a socket, creating its directory. Never returns.
@@ -45,12 +56,11 @@ pub(crate) async fn serve_at<F>(
     F: Future<Output = http::Response<Body>> + Send + 'static,
 {
     loop {
-        let dir = socket.parent().unwrap_or(socket).to_owned();
-        let create_dir =
-            move || std::fs::create_dir_all(&dir).map_err(Error::io(format!("create {}", dir.display())));
-        match blocking(create_dir).await.and_then(|()| listen(socket)) {
+        match create_dir_and_listen(socket).await {
             Ok(listener) => return serve(listener, handler).await,
-            Err(error) => tracing::warn!(socket = %socket.display(), %error, "failed to serve a gRPC API"),
+            Err(error) => {
+                tracing::warn!(socket = %socket.display(), %error, "failed to serve a gRPC API, retrying");
+            }
         }
         // The failure may be temporary, such as a full disk.
         tokio::time::sleep(LISTEN_RETRY_DELAY).await;
@@ -73,20 +83,24 @@ async fn accept(listener: UnixListener, handler: HttpHandler) {
         tokio::select! {
             accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
                 Ok((stream, _)) => {
-                    let service = handler.clone();
-                    connections.spawn(async move {
-                        let (from, to) = stream.into_split();
-                        let io = TokioIo::new(tokio::io::join(AuthorityRewriter::new(from), to));
-                        let _closed = http2::Builder::new(TokioExecutor::new()).serve_connection(io, service).await;
-                    });
+                    connections.spawn(serve_connection(stream, handler.clone()));
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "failed to accept a connection");
-                    tokio::time::sleep(Duration::from_secs(1)).await;
+                    tracing::warn!(%error, "failed to accept a connection, retrying");
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }
             },
+            // A finished connection counts towards the limit until it is joined.
             Some(_) = connections.join_next() => {}
         }
+    }
+}
+
+async fn serve_connection(stream: tokio::net::UnixStream, handler: HttpHandler) {
+    let (reader, writer) = stream.into_split();
+    let io = TokioIo::new(tokio::io::join(AuthorityRewriter::new(reader), writer));
+    if let Err(error) = http2::Builder::new(TokioExecutor::new()).serve_connection(io, handler).await {
+        tracing::debug!(%error, "a gRPC connection ended with an error");
     }
 }
 

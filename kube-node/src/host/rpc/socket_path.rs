@@ -27,7 +27,10 @@ impl ShortSocketPath {
         if socket.as_os_str().len() <= MAX_PATH_BYTES {
             return Ok(Self { path: socket.to_owned(), _dir: None });
         }
-        let (dir, name) = socket.parent().zip(socket.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
+
+        let (Some(dir), Some(name)) = (socket.parent(), socket.file_name()) else {
+            return Err(io::ErrorKind::InvalidInput.into());
+        };
         let dir = File::open(dir)?;
         Ok(Self { path: PathBuf::from(proc_fd_path(&dir)).join(name), _dir: Some(dir) })
     }

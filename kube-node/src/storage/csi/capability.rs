@@ -10,43 +10,51 @@ use crate::{
     seam::{AccessMode, Secrets, VolumeOptions},
 };
 
-/// The CSI access mode for drivers that do not distinguish one pod from several on a node.
+// The values of CSI's `VolumeCapability.AccessMode.Mode`.
 const SINGLE_NODE_WRITER: i32 = 1;
-/// Maps Kubernetes access modes to CSI's. The first entry for each Kubernetes mode is the one that is sent.
-const ACCESS_MODES: [(AccessMode, i32); 7] = [
-    (AccessMode::ReadWriteOnce, 7),
-    (AccessMode::ReadWriteOncePod, 6),
-    (AccessMode::ReadOnlyMany, 3),
-    (AccessMode::ReadWriteMany, 5),
-    (AccessMode::ReadWriteMany, 4),
-    (AccessMode::ReadWriteOnce, 2),
-    (AccessMode::ReadWriteOnce, SINGLE_NODE_WRITER),
-];
+const SINGLE_NODE_READER_ONLY: i32 = 2;
+const MULTI_NODE_READER_ONLY: i32 = 3;
+const MULTI_NODE_SINGLE_WRITER: i32 = 4;
+const MULTI_NODE_MULTI_WRITER: i32 = 5;
+pub(super) const SINGLE_NODE_SINGLE_WRITER: i32 = 6;
+const SINGLE_NODE_MULTI_WRITER: i32 = 7;
 
 /// Builds a CSI volume capability. `multi_writer` is whether the driver has the `SINGLE_NODE_MULTI_WRITER`
 /// capability.
 pub(super) fn encode(options: &VolumeOptions, mount: MountVolume, multi_writer: bool) -> VolumeCapability {
-    let value = match ACCESS_MODES.iter().find(|(mode, _)| *mode == options.access_mode) {
-        Some((_, value)) if multi_writer || *value < 6 => *value,
+    let value = match options.access_mode {
+        AccessMode::ReadOnlyMany => MULTI_NODE_READER_ONLY,
+        AccessMode::ReadWriteMany => MULTI_NODE_MULTI_WRITER,
+        AccessMode::ReadWriteOnce if multi_writer => SINGLE_NODE_MULTI_WRITER,
+        AccessMode::ReadWriteOncePod if multi_writer => SINGLE_NODE_SINGLE_WRITER,
+        // The driver does not distinguish one pod from several on a node.
         _ => SINGLE_NODE_WRITER,
     };
-    VolumeCapability {
-        block: options.block.then_some(Empty {}),
-        mount: (!options.block).then_some(mount),
-        access_mode: Some(EnumWrapperMessage { value }),
+    let access_mode = Some(EnumWrapperMessage { value });
+
+    if options.block {
+        VolumeCapability { block: Some(Empty {}), mount: None, access_mode }
+    } else {
+        VolumeCapability { block: None, mount: Some(mount), access_mode }
     }
 }
 
+/// Converts the fields that CSI requests share. The mount settings are empty for a raw block volume.
 pub(super) fn decode(
     capability: Option<VolumeCapability>,
     publish_context: BTreeMap<String, String>,
     secrets: BTreeMap<String, String>,
 ) -> Result<(VolumeOptions, MountVolume), Status> {
     let capability = capability.ok_or_else(|| Status::invalid_argument("volume_capability is required"))?;
-    let value = capability.access_mode.unwrap_or_default().value;
-    let mode = ACCESS_MODES.iter().find(|(_, csi_mode)| *csi_mode == value);
+
     let mut options = VolumeOptions::default();
-    options.access_mode = mode.ok_or_else(|| Status::invalid_argument("access_mode is required"))?.0;
+    options.access_mode = match capability.access_mode.unwrap_or_default().value {
+        SINGLE_NODE_WRITER | SINGLE_NODE_READER_ONLY | SINGLE_NODE_MULTI_WRITER => AccessMode::ReadWriteOnce,
+        SINGLE_NODE_SINGLE_WRITER => AccessMode::ReadWriteOncePod,
+        MULTI_NODE_READER_ONLY => AccessMode::ReadOnlyMany,
+        MULTI_NODE_SINGLE_WRITER | MULTI_NODE_MULTI_WRITER => AccessMode::ReadWriteMany,
+        _ => return Err(Status::invalid_argument("access_mode is required")),
+    };
     options.block = capability.block.is_some();
     options.publish_context = publish_context;
     options.secrets = Secrets(secrets);
@@ -87,7 +95,8 @@ pub(super) fn status_from_error(error: Error) -> Status {
 
 /// Returns the value of a required field, or `InvalidArgument` if it is empty.
 pub(super) fn required(field: &str, value: String) -> Result<String, Status> {
-    Some(value)
-        .filter(|value| !value.is_empty())
-        .ok_or_else(|| Status::invalid_argument(format!("{field} is required")))
+    if value.is_empty() {
+        return Err(Status::invalid_argument(format!("{field} is required")));
+    }
+    Ok(value)
 }

@@ -1,6 +1,5 @@
 //! Adapts a CSI driver to the `StoragePlugin` trait.
 
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use super::capability;
 use super::messages::{self as m, Empty, MountVolume, VolumeCapability};
 use crate::{
     Error, Result,
-    host::{blocking::blocking, rpc::PluginConnection},
+    host::{blocking::blocking, files::is_same_file, rpc::PluginConnection},
     seam::{
         ExpandVolume, NodeInfo, PublishVolume, StageVolume, StorageCapabilities, StoragePlugin,
         VolumeOptions, VolumeRef, VolumeStats,
@@ -61,12 +60,14 @@ impl CsiPlugin {
         Self { root_alias: alias.map(|alias| (root.to_owned(), alias.to_owned())), ..self }
     }
 
+    /// Translates a path of the kubelet to the one under which the driver sees it.
     fn driver_path(&self, path: &Path) -> String {
-        let aliased = self
-            .root_alias
-            .as_ref()
-            .and_then(|(root, alias)| Some(alias.join(path.strip_prefix(root).ok()?)));
-        aliased.as_deref().unwrap_or(path).to_string_lossy().into_owned()
+        if let Some((root, alias)) = &self.root_alias
+            && let Ok(relative) = path.strip_prefix(root)
+        {
+            return alias.join(relative).to_string_lossy().into_owned();
+        }
+        path.to_string_lossy().into_owned()
     }
 
     fn staging_path(&self, path: &Path) -> String {
@@ -84,10 +85,10 @@ impl CsiPlugin {
         flags: &[String],
         group: Option<i64>,
     ) -> Option<VolumeCapability> {
-        let volume_mount_group = group
-            .filter(|_| self.has_capability(m::VOLUME_MOUNT_GROUP))
-            .map(|id| id.to_string())
-            .unwrap_or_default();
+        let volume_mount_group = match group {
+            Some(id) if self.has_capability(m::VOLUME_MOUNT_GROUP) => id.to_string(),
+            _ => String::new(),
+        };
         let mount =
             MountVolume { fs_type: fs_type.to_owned(), mount_flags: flags.to_vec(), volume_mount_group };
         Some(capability::encode(options, mount, self.has_capability(m::SINGLE_NODE_MULTI_WRITER)))
@@ -118,13 +119,8 @@ impl CsiPlugin {
     /// Calls `NodeUnstageVolume` or `NodeUnpublishVolume`, treating `NotFound` as success. That is safe
     /// because the kubelet never removes a directory that contains a mount.
     async fn tear_down(&self, method: &'static str, volume: &VolumeRef, path: &Path) -> Result<()> {
-        match self
-            .call_raw::<Empty>(
-                method,
-                m::VolumePathRequest { volume_id: volume.id.clone(), path: self.driver_path(path) },
-            )
-            .await
-        {
+        let request = m::VolumePathRequest { volume_id: volume.id.clone(), path: self.driver_path(path) };
+        match self.call_raw::<Empty>(method, request).await {
             Err(status) if status.code() != Code::NotFound => Err(capability::error_from_status(&status)),
             _ => Ok(()),
         }
@@ -209,11 +205,15 @@ impl StoragePlugin for CsiPlugin {
         let request = m::VolumePathRequest { volume_id: volume.id.clone(), path: self.driver_path(path) };
         let stats: m::NodeGetVolumeStatsResponse =
             self.rpc("/csi.v1.Node/NodeGetVolumeStats", request).await?;
-        let [[capacity_bytes, used_bytes], [inodes, inodes_used]] = [m::BYTES, m::INODES].map(|unit| {
-            let usage = stats.usage.iter().find(|usage| usage.unit == unit).cloned().unwrap_or_default();
-            [usage.total, usage.used].map(|amount| amount.try_into().unwrap_or(0))
-        });
-        Ok(VolumeStats { capacity_bytes, used_bytes, inodes, inodes_used })
+
+        let bytes = usage_in(&stats, m::BYTES);
+        let inodes = usage_in(&stats, m::INODES);
+        Ok(VolumeStats {
+            capacity_bytes: bytes.total.try_into().unwrap_or(0),
+            used_bytes: bytes.used.try_into().unwrap_or(0),
+            inodes: inodes.total.try_into().unwrap_or(0),
+            inodes_used: inodes.used.try_into().unwrap_or(0),
+        })
     }
 
     async fn expand(&self, request: &ExpandVolume) -> Result<()> {
@@ -245,9 +245,9 @@ impl StoragePlugin for CsiPlugin {
     }
 }
 
-fn is_same_file(path_a: &Path, path_b: &Path) -> bool {
-    let identity = |path: &Path| std::fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
-    identity(path_a).is_some_and(|path_a| Some(path_a) == identity(path_b))
+/// Returns the usage in `unit`, which is zero if the driver does not report it.
+fn usage_in(stats: &m::NodeGetVolumeStatsResponse, unit: i32) -> m::VolumeUsage {
+    stats.usage.iter().find(|usage| usage.unit == unit).cloned().unwrap_or_default()
 }
 
 /// Checks that a mount made at the driver's path is visible at the kubelet's path. Otherwise the pod would

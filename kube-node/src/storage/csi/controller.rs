@@ -1,5 +1,6 @@
 //! Serves the CSI `Controller` service with a `VolumeProvisioner`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hyper::body::Incoming;
@@ -15,6 +16,7 @@ use crate::{
     seam::{NewVolume, StoragePlugin, VolumeProvisioner},
 };
 
+// The RPC capabilities of the CSI `Controller` service.
 const CREATE_DELETE_VOLUME: i32 = 1;
 const SINGLE_NODE_MULTI_WRITER: i32 = 13;
 
@@ -22,6 +24,12 @@ const SINGLE_NODE_MULTI_WRITER: i32 = 13;
 pub(super) struct ControllerService {
     pub(super) plugin: Arc<dyn StoragePlugin>,
     pub(super) provisioner: Arc<dyn VolumeProvisioner>,
+}
+
+/// The way in which a volume capability asks to access a volume.
+struct AccessType {
+    block: bool,
+    fs_type: String,
 }
 
 impl ControllerService {
@@ -32,11 +40,7 @@ impl ControllerService {
     ) -> http::Response<Body> {
         match method.strip_prefix("/csi.v1.Controller/") {
             Some("ControllerGetCapabilities") => {
-                reply_with(
-                    request,
-                    capabilities(&[(CREATE_DELETE_VOLUME, true), (SINGLE_NODE_MULTI_WRITER, true)]),
-                )
-                .await
+                reply_with(request, capabilities(&[CREATE_DELETE_VOLUME, SINGLE_NODE_MULTI_WRITER])).await
             }
             Some("CreateVolume") => unary(request, |req| self.create(req)).await,
             Some("DeleteVolume") => unary(request, |req| self.delete(req)).await,
@@ -46,18 +50,26 @@ impl ControllerService {
     }
 
     async fn create(&self, req: m::CreateVolumeRequest) -> RpcResult<m::CreateVolumeResponse> {
-        let range = req.capacity_range.unwrap_or_default();
-        let bytes = if range.required_bytes > 0 { range.required_bytes } else { range.limit_bytes };
-        let mut volume = NewVolume::new(required("name", req.name)?, bytes.try_into().unwrap_or(0));
-        (volume.block, volume.fs_type) = self.access_type(req.capabilities.first())?;
-        volume.parameters = req.parameters;
+        let name = required("name", req.name)?;
+        let access = self.access_type(req.capabilities.first())?;
         if req.content_source.is_some() {
             return Err(Status::invalid_argument("volume_content_source is not supported"));
         }
+
+        let range = req.capacity_range.unwrap_or_default();
+        let bytes = if range.required_bytes > 0 { range.required_bytes } else { range.limit_bytes };
+        let mut volume = NewVolume::new(name, bytes.try_into().unwrap_or(0));
+        volume.block = access.block;
+        volume.fs_type = access.fs_type;
+        volume.parameters = req.parameters;
+
         let capacity_bytes = match self.provisioner.create(&volume).await {
+            Ok(bytes) => bytes.try_into().unwrap_or(i64::MAX),
+            // CSI prescribes this code for a name that an incompatible volume has.
             Err(Error::Conflict(reason)) => return Err(Status::already_exists(reason)),
-            created => created.map_err(status_from_error)?.try_into().unwrap_or(i64::MAX),
+            Err(error) => return Err(status_from_error(error)),
         };
+
         let accessible_topology = node_info(&*self.plugin).await?.accessible_topology.into_iter().collect();
         Ok(m::CreateVolumeResponse {
             volume: Some(m::Volume { capacity_bytes, volume_id: volume.name, accessible_topology }),
@@ -65,7 +77,8 @@ impl ControllerService {
     }
 
     async fn delete(&self, req: m::DeleteVolumeRequest) -> RpcResult<Empty> {
-        empty_response(self.provisioner.delete(&required("volume_id", req.volume_id)?).await)
+        let name = required("volume_id", req.volume_id)?;
+        empty_response(self.provisioner.delete(&name).await)
     }
 
     async fn validate(
@@ -73,23 +86,29 @@ impl ControllerService {
         req: m::ValidateVolumeCapabilitiesRequest,
     ) -> RpcResult<m::ValidateVolumeCapabilitiesResponse> {
         let name = required("volume_id", req.volume_id)?;
-        let capabilities = req.capabilities;
-        capabilities.first().ok_or_else(|| Status::invalid_argument("volume_capabilities are required"))?;
+        if req.capabilities.is_empty() {
+            return Err(Status::invalid_argument("volume_capabilities are required"));
+        }
+
+        // The capacity is queried only to fail for a missing volume.
         self.provisioner.capacity(&name).await.map_err(status_from_error)?;
-        Ok(match capabilities.iter().find_map(|capability| self.access_type(Some(capability)).err()) {
-            Some(error) => {
-                m::ValidateVolumeCapabilitiesResponse { confirmed: None, message: error.message().to_owned() }
+
+        for capability in &req.capabilities {
+            if let Err(unsupported) = self.access_type(Some(capability)) {
+                let message = unsupported.message().to_owned();
+                return Ok(m::ValidateVolumeCapabilitiesResponse { confirmed: None, message });
             }
-            None => m::ValidateVolumeCapabilitiesResponse {
-                confirmed: Some(m::ConfirmedCapabilities { capabilities }),
-                message: String::new(),
-            },
+        }
+        Ok(m::ValidateVolumeCapabilitiesResponse {
+            confirmed: Some(m::ConfirmedCapabilities { capabilities: req.capabilities }),
+            message: String::new(),
         })
     }
 
-    /// Returns whether a capability requests a block device, and otherwise its filesystem type.
-    fn access_type(&self, capability: Option<&m::VolumeCapability>) -> RpcResult<(bool, String)> {
-        let (options, mount) = decode(capability.cloned(), Default::default(), Default::default())?;
-        Ok((check_supported(&*self.plugin, options)?.block, mount.fs_type))
+    /// Fails if the capability is missing, or if the plugin does not support it.
+    fn access_type(&self, capability: Option<&m::VolumeCapability>) -> RpcResult<AccessType> {
+        let (options, mount) = decode(capability.cloned(), BTreeMap::new(), BTreeMap::new())?;
+        let options = check_supported(&*self.plugin, options)?;
+        Ok(AccessType { block: options.block, fs_type: mount.fs_type })
     }
 }

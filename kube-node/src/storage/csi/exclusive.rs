@@ -6,12 +6,11 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tonic::Status;
 
+use super::capability::SINGLE_NODE_SINGLE_WRITER;
 use super::messages::{self as m, Empty};
 use super::node;
 use super::server::RpcResult;
 use crate::seam::StoragePlugin;
-
-const SINGLE_NODE_SINGLE_WRITER: i32 = 6;
 
 /// The target path of each published single-writer volume, by volume ID. The map is lost on restart; the
 /// kubelet enforces `ReadWriteOncePod` from its on-disk state.
@@ -45,17 +44,23 @@ impl SingleWriterVolumes {
     ) -> RpcResult<Empty> {
         let id = request.volume_id.clone();
         let target = request.path.clone();
-        node::unpublish(plugin, request).await.inspect(|_| self.release(&id, &target))
+        let response = node::unpublish(plugin, request).await?;
+        self.release(&id, &target);
+        Ok(response)
     }
 
+    /// Reserves a volume for `target`. Returns `false` if an earlier call has done so, in which case the volume may
+    /// be published there even if this call fails.
     fn acquire(&self, id: &str, target: &str) -> RpcResult<bool> {
-        let mut all = self.0.lock();
-        match all.get(id) {
-            Some(other) if other != target => {
-                Err(Status::failed_precondition(format!("volume {id} is already published at {other}")))
-            }
-            _ => Ok(all.insert(id.to_owned(), target.to_owned()).is_none()),
+        let mut targets = self.0.lock();
+        if let Some(other) = targets.get(id)
+            && other != target
+        {
+            return Err(Status::failed_precondition(format!("volume {id} is already published at {other}")));
         }
+
+        let previous = targets.insert(id.to_owned(), target.to_owned());
+        Ok(previous.is_none())
     }
 
     fn release(&self, id: &str, target: &str) {

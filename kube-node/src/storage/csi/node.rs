@@ -13,10 +13,12 @@ use crate::seam::{
 
 pub(super) async fn node_info(plugin: &dyn StoragePlugin) -> RpcResult<m::NodeGetInfoResponse> {
     let info = plugin.node_info().await.map_err(status_from_error)?;
+    let accessible_topology =
+        if info.topology.is_empty() { None } else { Some(m::Topology { segments: info.topology }) };
     Ok(m::NodeGetInfoResponse {
         node_id: info.id,
         max_volumes_per_node: info.max_volumes.unwrap_or(0).into(),
-        accessible_topology: (!info.topology.is_empty()).then_some(m::Topology { segments: info.topology }),
+        accessible_topology,
     })
 }
 
@@ -46,9 +48,15 @@ pub(super) async fn publish(
     if req.readonly && !plugin.capabilities().read_only {
         return Err(Status::invalid_argument("read-only volumes are not supported"));
     }
-    let pod_field = |field: &str| req.volume_context.get(&format!("csi.storage.k8s.io/pod.{field}")).cloned();
-    let [namespace, name, uid] =
-        ["namespace", "name", "uid"].map(|field| pod_field(field).unwrap_or_default());
+
+    // A kubelet names the pod only if the CSIDriver sets `podInfoOnMount`.
+    let context = &req.volume_context;
+    let pod = PodRef {
+        namespace: context.get("csi.storage.k8s.io/pod.namespace").cloned().unwrap_or_default(),
+        name: context.get("csi.storage.k8s.io/pod.name").cloned().unwrap_or_default(),
+        uid: context.get("csi.storage.k8s.io/pod.uid").cloned().unwrap_or_default(),
+    };
+
     let request = PublishVolume {
         volume: VolumeRef { id: required("volume_id", req.volume_id)?, attributes: req.volume_context },
         staging_path: req.staging_target_path.into(),
@@ -56,7 +64,7 @@ pub(super) async fn publish(
         read_only: req.readonly,
         fs_type: mount.fs_type,
         mount_flags: mount.mount_flags,
-        pod: PodRef { namespace, name, uid },
+        pod,
         fs_group: mount.volume_mount_group.parse().ok(),
         options: check_supported(plugin, options)?,
     };
@@ -74,20 +82,24 @@ pub(super) async fn stats(
 ) -> RpcResult<m::NodeGetVolumeStatsResponse> {
     let (volume, path) = volume_and_path(req)?;
     let stats = plugin.stats(&volume, &path).await.map_err(status_from_error)?;
-    let usage = |unit, total: u64, used: u64| {
-        let [total, used] = [total, used].map(|amount| amount.try_into().unwrap_or(i64::MAX));
-        m::VolumeUsage { available: (total - used).max(0), total, used, unit }
-    };
-    let bytes = usage(m::BYTES, stats.capacity_bytes, stats.used_bytes);
-    Ok(m::NodeGetVolumeStatsResponse {
-        usage: vec![bytes, usage(m::INODES, stats.inodes, stats.inodes_used)],
-    })
+    let bytes = volume_usage(m::BYTES, stats.capacity_bytes, stats.used_bytes);
+    let inodes = volume_usage(m::INODES, stats.inodes, stats.inodes_used);
+    Ok(m::NodeGetVolumeStatsResponse { usage: vec![bytes, inodes] })
+}
+
+fn volume_usage(unit: i32, total: u64, used: u64) -> m::VolumeUsage {
+    let total = i64::try_from(total).unwrap_or(i64::MAX);
+    let used = i64::try_from(used).unwrap_or(i64::MAX);
+    m::VolumeUsage { available: (total - used).max(0), total, used, unit }
 }
 
 pub(super) async fn expand(plugin: &dyn StoragePlugin, req: m::NodeExpandVolumeRequest) -> RpcResult<Empty> {
-    let mut request = ExpandVolume::default();
-    (request.volume, request.path) =
+    let (volume, path) =
         volume_and_path(m::VolumePathRequest { volume_id: req.volume_id, path: req.volume_path })?;
+
+    let mut request = ExpandVolume::default();
+    request.volume = volume;
+    request.path = path;
     request.staging_path = req.staging_target_path.into();
     request.bytes = req.capacity_range.unwrap_or_default().required_bytes.try_into().unwrap_or(0);
     // The volume capability is optional in `NodeExpandVolume`.
@@ -105,10 +117,10 @@ pub(super) fn check_supported(
     plugin: &dyn StoragePlugin,
     options: VolumeOptions,
 ) -> RpcResult<VolumeOptions> {
-    match options.block && !plugin.capabilities().block {
-        true => Err(Status::invalid_argument("raw block volumes are not supported")),
-        false => Ok(options),
+    if options.block && !plugin.capabilities().block {
+        return Err(Status::invalid_argument("raw block volumes are not supported"));
     }
+    Ok(options)
 }
 
 fn volume_and_path(req: m::VolumePathRequest) -> RpcResult<(VolumeRef, PathBuf)> {

@@ -126,36 +126,46 @@ impl CsiServer {
         plugins::GetInfoResponse { kind, name, endpoint: String::new(), versions: vec!["1.0.0".to_owned()] }
     }
 
-    /// Returns the plugin capabilities that apply: `CONTROLLER_SERVICE`, `VOLUME_ACCESSIBILITY_CONSTRAINTS`
-    /// and `ONLINE` volume expansion.
     async fn plugin_capabilities(&self) -> RpcResult<m::CapabilitiesResponse> {
-        let has_topology = node_info(&*self.plugin).await?.accessible_topology.is_some();
-        let mut all = capabilities(&[(1, self.controller.is_some()), (2, has_topology)]);
-        let online =
-            m::ServiceCapability { kind: None, volume_expansion: Some(m::EnumWrapperMessage { value: 1 }) };
-        all.capabilities.extend(self.plugin.capabilities().expansion.then_some(online));
-        Ok(all)
+        let mut services = Vec::new();
+        if self.controller.is_some() {
+            services.push(m::CONTROLLER_SERVICE);
+        }
+        if node_info(&*self.plugin).await?.accessible_topology.is_some() {
+            services.push(m::VOLUME_ACCESSIBILITY_CONSTRAINTS);
+        }
+
+        let mut response = capabilities(&services);
+        if self.plugin.capabilities().expansion {
+            let online = m::EnumWrapperMessage { value: m::ONLINE_EXPANSION };
+            response.capabilities.push(m::ServiceCapability { kind: None, volume_expansion: Some(online) });
+        }
+        Ok(response)
     }
 
     fn node_capabilities(&self) -> m::CapabilitiesResponse {
-        capabilities(&[
-            (m::STAGE_UNSTAGE_VOLUME, true),
-            (m::GET_VOLUME_STATS, true),
-            (m::SINGLE_NODE_MULTI_WRITER, true),
-            (m::EXPAND_VOLUME, self.plugin.capabilities().expansion),
-            (m::VOLUME_MOUNT_GROUP, self.plugin.capabilities().fs_group),
-        ])
+        let supported = self.plugin.capabilities();
+        let mut kinds = vec![m::STAGE_UNSTAGE_VOLUME, m::GET_VOLUME_STATS, m::SINGLE_NODE_MULTI_WRITER];
+        if supported.expansion {
+            kinds.push(m::EXPAND_VOLUME);
+        }
+        if supported.fs_group {
+            kinds.push(m::VOLUME_MOUNT_GROUP);
+        }
+        capabilities(&kinds)
     }
 }
 
-pub(super) fn capabilities(all: &[(i32, bool)]) -> m::CapabilitiesResponse {
-    let to_capability = |(value, _): &(i32, bool)| m::ServiceCapability {
-        kind: Some(m::EnumWrapperMessage { value: *value }),
-        volume_expansion: None,
-    };
-    m::CapabilitiesResponse {
-        capabilities: all.iter().filter(|(_, is_enabled)| *is_enabled).map(to_capability).collect(),
-    }
+/// Builds the response that announces these capabilities of a service.
+pub(super) fn capabilities(kinds: &[i32]) -> m::CapabilitiesResponse {
+    let capabilities = kinds
+        .iter()
+        .map(|&value| m::ServiceCapability {
+            kind: Some(m::EnumWrapperMessage { value }),
+            volume_expansion: None,
+        })
+        .collect();
+    m::CapabilitiesResponse { capabilities }
 }
 
 /// Replies with a fixed response to an RPC that has an empty request.

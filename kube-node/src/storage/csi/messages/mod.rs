@@ -18,7 +18,14 @@ pub(super) use self::node::{
 
 type StringMap = BTreeMap<String, String>;
 
-/// The RPC capabilities of the CSI `Node` service.
+// The service capabilities of a plugin.
+pub(super) const CONTROLLER_SERVICE: i32 = 1;
+pub(super) const VOLUME_ACCESSIBILITY_CONSTRAINTS: i32 = 2;
+
+/// The expansion capability of a plugin that can expand volumes while they are published.
+pub(super) const ONLINE_EXPANSION: i32 = 1;
+
+// The RPC capabilities of the CSI `Node` service.
 pub(super) const STAGE_UNSTAGE_VOLUME: i32 = 1;
 pub(super) const GET_VOLUME_STATS: i32 = 2;
 pub(super) const EXPAND_VOLUME: i32 = 3;

@@ -73,7 +73,10 @@ async fn query_plugin(
         }
     }
 
-    let entries = plugin.provide(repository(image), account.as_ref()).await.map_err(Error::Failed)?;
+    let entries = plugin
+        .provide(repository(image), account.as_ref())
+        .await
+        .map_err(|error| Error::Failed(error.to_string()))?;
     let account_uid = account.as_ref().map(|account| account.uid.as_str());
     let auths = keyring::matching_auths(entries, image);
     Ok(auths.into_iter().map(|auth| PullCredential::from_plugin(auth, account_uid)).collect())
