@@ -156,9 +156,12 @@ impl RemoteBackend {
         }
         let ServiceReference { namespace, name, port } = &self.reference;
         let reader = self.dial_context.reader.upgrade().ok_or("the server is going")?;
-        let (host, port) = resolve_service(&*reader, namespace, name, *port).await?;
+        let (host, port) =
+            resolve_service(&*reader, namespace, name, *port).await.map_err(|error| error.to_string())?;
         drop(reader);
-        let (first, all) = resolve_proxy_targets(&*self.dial_context.connector, &host).await?;
+        let (first, all) = resolve_proxy_targets(&*self.dial_context.connector, &host)
+            .await
+            .map_err(|error| error.to_string())?;
         Ok((SocketAddr::new(first, port), all.into_iter().map(|ip| SocketAddr::new(ip, port)).collect()))
     }
 

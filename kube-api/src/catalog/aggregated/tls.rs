@@ -15,7 +15,11 @@ use crate::net::outbound::bundle_verifier;
 /// Builds the TLS configuration from an `APIService` spec. The error text is returned to clients of that API.
 pub(crate) fn config(spec: &Value, identity: Option<&Identity>) -> Result<Arc<ClientConfig>, String> {
     let is_insecure = spec.get("insecureSkipTLSVerify") == Some(&Value::Bool(true));
-    let verifier = if is_insecure { Verifier::insecure() } else { bundle_verifier(text(spec, "/caBundle"))? };
+    let verifier = if is_insecure {
+        Verifier::insecure()
+    } else {
+        bundle_verifier(text(spec, "/caBundle")).map_err(|error| error.to_string())?
+    };
     let builder = verifier.client_config().map_err(|error| error.to_string())?;
     let Some(identity) = identity else { return Ok(Arc::new(builder.with_no_client_auth())) };
     let chain = CertificateDer::pem_slice_iter(identity.cert_pem.as_bytes()).collect::<Result<Vec<_>, _>>();

@@ -68,7 +68,7 @@ impl PeerProxy {
             return Err(invalid("the peers' CA and a proxy client certificate are required"));
         }
         let ca_bundle = STANDARD.encode(&config.ca_pem);
-        bundle_verifier(&ca_bundle).map_err(|error| invalid(&error))?;
+        bundle_verifier(&ca_bundle).map_err(|error| invalid(&error.to_string()))?;
         let reader = Arc::downgrade(&registry.reader);
         let connector = Arc::new(TcpConnector(EgressType::ControlPlane));
         let dialer = ExtensionServerDialer { reader, connector, identity, identity_files };

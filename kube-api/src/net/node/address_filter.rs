@@ -23,25 +23,37 @@ pub(crate) fn is_allowed_proxy_target(address: IpAddr) -> bool {
 pub(crate) async fn resolve_proxy_target(
     connector: &dyn NodeConnector,
     host: &str,
-) -> Result<IpAddr, String> {
-    Ok(resolve_proxy_targets(connector, host).await?.0)
+) -> Result<IpAddr, ProxyTargetError> {
+    let (first, _) = resolve_proxy_targets(connector, host).await?;
+    Ok(first)
 }
 
 /// Like [`resolve_proxy_target`], and also returns all addresses of the host.
 pub(crate) async fn resolve_proxy_targets(
     connector: &dyn NodeConnector,
     host: &str,
-) -> Result<(IpAddr, Vec<IpAddr>), String> {
+) -> Result<(IpAddr, Vec<IpAddr>), ProxyTargetError> {
     let addresses = match host.parse::<IpAddr>() {
         Ok(address) => vec![address],
-        Err(_) => connector.resolve(host).await.map_err(|error| error.to_string())?,
+        Err(_) => connector.resolve(host).await?,
     };
-    let first = *addresses.first().ok_or("no addresses for hostname")?;
-    if addresses.iter().copied().all(is_allowed_proxy_target) {
-        Ok((first, addresses))
-    } else {
-        Err("address not allowed".to_owned())
+
+    let Some(&first) = addresses.first() else { return Err(ProxyTargetError::NoAddresses) };
+    if !addresses.iter().copied().all(is_allowed_proxy_target) {
+        return Err(ProxyTargetError::NotAllowed);
     }
+    Ok((first, addresses))
+}
+
+/// The reason why requests cannot be proxied to a host.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ProxyTargetError {
+    #[error(transparent)]
+    Lookup(#[from] std::io::Error),
+    #[error("no addresses for hostname")]
+    NoAddresses,
+    #[error("address not allowed")]
+    NotAllowed,
 }
 
 #[cfg(test)]

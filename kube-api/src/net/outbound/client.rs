@@ -13,11 +13,13 @@ use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
 use kube_api_kinds::lookup::Lookup;
 use kube_shared_telemetry::trace::Span;
+use kube_shared_transport::{TlsStream, host_network};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use super::address::blocked_address_reason;
 use super::egress::{self, EgressStream};
+use super::error::{RequestError, TransportError};
 use super::metrics;
 use super::pool::ConnectionPool;
 use super::static_url::EmptyObjectLookup;
@@ -28,7 +30,7 @@ use crate::net::egress::EgressType;
 const MAX_RESPONSE_BYTES: usize = 3 * 1024 * 1024;
 /// The maximum number of pooled idle connections per target.
 const MAX_IDLE_CONNECTIONS: usize = 8;
-const MAX_REDIRECTS: usize = 10;
+pub(super) const MAX_REDIRECTS: usize = 10;
 
 type OutboundConnection = SendRequest<Full<Bytes>>;
 /// The host and port of the Service's endpoint that was picked for a call, or `None` if any connection will do.
@@ -51,75 +53,90 @@ pub(crate) struct BufferedResponse {
     location: Option<String>,
 }
 
+/// A response whose body is unread, with the connection that returns to the pool once it has been read.
+struct UnreadResponse {
+    response: Response<Incoming>,
+    endpoint: PickedEndpoint,
+    connection: OutboundConnection,
+}
+
 impl OutboundClient {
     pub(crate) fn new(target: OutboundTarget) -> Self {
         Self { target, pool: ConnectionPool::new(MAX_IDLE_CONNECTIONS), balances_calls: false }
     }
 
-    /// POSTs a JSON body. Error messages follow the format of Go's HTTP client.
+    /// POSTs a JSON body, and returns the response whatever its status.
     pub(crate) async fn post(
         &self,
         lookup: &dyn Lookup,
         body: Bytes,
         timeout: Duration,
-    ) -> Result<BufferedResponse, String> {
-        let address = format!("{}?timeout={}s", self.target.url, timeout.as_secs().max(1));
-        let failed = |reason: String| format!("Post {address:?}: {reason}");
-        let size = body.len();
-        let call = self.send_with_redirects(lookup, Some(body), timeout);
-        let response = self.with_timeout_and_metrics(("POST", size), timeout, call).await.map_err(failed)?;
-        Ok(BufferedResponse { body: replace_invalid_utf8(response.body), ..response })
+    ) -> Result<BufferedResponse, RequestError> {
+        match self.call(lookup, Some(body), timeout).await {
+            Ok(response) => Ok(BufferedResponse { body: replace_invalid_utf8(response.body), ..response }),
+            Err(cause) => {
+                let url = format!("{}?timeout={}s", self.target.url, timeout.as_secs().max(1));
+                Err(RequestError { method: "Post", url, cause })
+            }
+        }
     }
 
     /// POSTs a JSON body to a URL, and succeeds if the status is 2xx, whatever the response body. Follows no
     /// redirect and sets no timeout.
-    pub(crate) async fn deliver(&self, body: Bytes) -> Result<(), String> {
+    pub(crate) async fn deliver(&self, body: Bytes) -> Result<(), TransportError> {
         let request = Request::post(self.target.path_or_root())
             .header(CONTENT_TYPE, "application/json")
             .header(USER_AGENT, "kube-apiserver");
-        let (response, connection) = self.send(&EmptyObjectLookup, request, body).await?;
-        let status = response.status();
+        let unread = self.send(&EmptyObjectLookup, request, body).await?;
+        let status = unread.response.status();
+
         // The body is read only so that the connection can be reused.
-        drop(self.read_response(response, connection).await);
-        if status.is_success() { Ok(()) } else { Err(format!("the server answered {status}")) }
+        drop(self.read_response(unread).await);
+        if !status.is_success() {
+            return Err(TransportError::Status(status));
+        }
+        Ok(())
     }
 
-    /// Sends a POST with `body`, or a GET without one, and follows redirects. A redirect that would turn a
-    /// POST into a GET is returned as the response.
-    pub(super) async fn send_with_redirects(
+    /// Sends a POST with `body`, or a GET without one, and records its metrics. `timeout` covers all redirects.
+    pub(super) async fn call(
         &self,
         lookup: &dyn Lookup,
         body: Option<Bytes>,
         timeout: Duration,
-    ) -> Result<BufferedResponse, String> {
+    ) -> Result<BufferedResponse, TransportError> {
+        let method = if body.is_some() { "POST" } else { "GET" };
+        let size = body.as_ref().map_or(0, Bytes::len);
+
+        let started = Instant::now();
+        let sending = self.send_with_redirects(lookup, body, timeout);
+        let result = tokio::time::timeout(timeout, sending).await.unwrap_or(Err(TransportError::Timeout));
+
+        let status_and_size = result.as_ref().ok().map(|reply| (reply.status, reply.body.len()));
+        metrics::record_request(method, &self.target.authority(), size, started.elapsed(), status_and_size);
+        result
+    }
+
+    /// Sends a request and follows redirects. A redirect that would turn a POST into a GET is returned as the
+    /// response.
+    async fn send_with_redirects(
+        &self,
+        lookup: &dyn Lookup,
+        body: Option<Bytes>,
+        timeout: Duration,
+    ) -> Result<BufferedResponse, TransportError> {
         let mut next = None;
         for _ in 0..MAX_REDIRECTS {
             let client = next.as_ref().unwrap_or(self);
             let reply = client.round_trip(lookup, body.as_ref(), timeout).await?;
-            let target = match (reply.status.as_u16(), &reply.location, &body) {
-                (307 | 308, Some(location), _) | (301..=303, Some(location), None) => {
-                    client.target.redirected(location)?
-                }
+            let target = match (reply.status.as_u16(), &reply.location) {
+                (307 | 308, Some(location)) => client.target.redirected(location)?,
+                (301..=303, Some(location)) if body.is_none() => client.target.redirected(location)?,
                 _ => return Ok(reply),
             };
             next = Some(Self::new(target));
         }
-        Err(format!("stopped after {MAX_REDIRECTS} redirects"))
-    }
-
-    /// Awaits `call` with a timeout and records its metrics, given the method and the request size in bytes.
-    pub(super) async fn with_timeout_and_metrics(
-        &self,
-        (method, size): (&str, usize),
-        timeout: Duration,
-        call: impl Future<Output = Result<BufferedResponse, String>>,
-    ) -> Result<BufferedResponse, String> {
-        let started = Instant::now();
-        let result = tokio::time::timeout(timeout, call).await;
-        let result = result.unwrap_or_else(|_| Err("context deadline exceeded".to_owned()));
-        let status_and_size = result.as_ref().ok().map(|reply| (reply.status, reply.body.len()));
-        metrics::record_request(method, &self.target.authority(), size, started.elapsed(), status_and_size);
-        result
+        Err(TransportError::TooManyRedirects)
     }
 
     async fn round_trip(
@@ -127,19 +144,26 @@ impl OutboundClient {
         lookup: &dyn Lookup,
         body: Option<&Bytes>,
         timeout: Duration,
-    ) -> Result<BufferedResponse, String> {
-        if let Some((webhook, body)) = lookup.webhook(&self.target.host).zip(body) {
-            let review = kube_api_schema::nesting::parse(body).map_err(|error| error.to_string())?;
-            let response_body = webhook.review(self.target.path_or_root(), review).await?;
+    ) -> Result<BufferedResponse, TransportError> {
+        // A webhook that runs in this process is called without a connection.
+        if let Some(webhook) = lookup.webhook(&self.target.host)
+            && let Some(body) = body
+        {
+            let review = kube_api_schema::nesting::parse(body).map_err(TransportError::MalformedReview)?;
+            let response = webhook
+                .review(self.target.path_or_root(), review)
+                .await
+                .map_err(TransportError::InProcessWebhook)?;
             return Ok(BufferedResponse {
                 status: StatusCode::OK,
-                body: response_body.to_string().into(),
+                body: response.to_string().into(),
                 location: None,
             });
         }
+
         let request = self.request_head(body, timeout);
-        let (response, connection) = self.send(lookup, request, body.cloned().unwrap_or_default()).await?;
-        self.read_response(response, connection).await
+        let unread = self.send(lookup, request, body.cloned().unwrap_or_default()).await?;
+        self.read_response(unread).await
     }
 
     fn request_head(&self, body: Option<&Bytes>, timeout: Duration) -> request::Builder {
@@ -162,96 +186,119 @@ impl OutboundClient {
         lookup: &dyn Lookup,
         request: request::Builder,
         body: Bytes,
-    ) -> Result<(Response<Incoming>, (PickedEndpoint, OutboundConnection)), String> {
+    ) -> Result<UnreadResponse, TransportError> {
         let mut request = request.header(HOST, self.target.authority());
         if let Some(authorization) = &self.target.authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
-        let mut request = request.body(Full::new(body)).map_err(|error| error.to_string())?;
+        let mut request = request.body(Full::new(body))?;
+
         let span = Span::client(format_args!("HTTP {}", request.method()))
             .with("http.request.method", request.method())
             .with("server.address", &self.target.host)
             .with("url.path", request.uri().path());
         span.inject(request.headers_mut());
+
+        // The endpoint is picked before a pooled connection, which would otherwise keep all calls on one pod.
         let is_balanced = self.balances_calls && self.target.is_service() && lookup.dials_endpoints();
         let endpoint = if is_balanced { Some(self.target.dial_address(lookup).await?) } else { None };
+
         let dial = || self.dial(lookup, endpoint.clone());
-        let sent = self.pool.send(&endpoint, request, dial, |error| error.to_string()).await;
-        let (response, connection) = sent.inspect_err(|error| span.record_error(error))?;
-        span.record_http_status(response.status());
-        Ok((response, (endpoint, connection)))
+        let sent = self.pool.send(&endpoint, request, dial, TransportError::Http).await;
+        match sent {
+            Ok((response, connection)) => {
+                span.record_http_status(response.status());
+                Ok(UnreadResponse { response, endpoint, connection })
+            }
+            Err(error) => {
+                span.record_error(&error);
+                Err(error)
+            }
+        }
     }
 
     async fn dial(
         &self,
         lookup: &dyn Lookup,
         endpoint: PickedEndpoint,
-    ) -> Result<OutboundConnection, String> {
+    ) -> Result<OutboundConnection, TransportError> {
         let (host, port) = match endpoint {
             Some(endpoint) => endpoint,
             None => self.target.dial_address(lookup).await?,
         };
         let mut stream = self.open_stream(&host, port).await?;
+
+        // The certificate must match the target's name, and not the address that a Service resolves to.
         if let Some(tls) = &self.target.tls {
-            let connected =
-                kube_shared_transport::TlsStream::connect(stream, &self.target.host, Arc::clone(tls)).await;
-            let connected = connected.inspect_err(metrics::record_tls_error);
-            stream = Box::new(connected.map_err(|error| format!("tls: {error}"))?);
+            stream = match TlsStream::connect(stream, &self.target.host, Arc::clone(tls)).await {
+                Ok(secured) => Box::new(secured),
+                Err(error) => {
+                    metrics::record_tls_error(&error);
+                    return Err(TransportError::Tls(error));
+                }
+            };
         }
-        let (sender, connection) = super::http1_builder()
-            .handshake(TokioIo::new(stream))
-            .await
-            .map_err(|error| error.to_string())?;
-        // The connection task ends when the sender is dropped.
+
+        let (sender, connection) = super::http1_builder().handshake(TokioIo::new(stream)).await?;
+        // The connection task ends when the sender is dropped. Its errors reach the caller through the sender.
         tokio::spawn(async move { drop(connection.await) });
         Ok(sender)
     }
 
-    async fn open_stream(&self, host: &str, port: u16) -> Result<Box<dyn EgressStream>, String> {
-        let text = |error: std::io::Error| error.to_string();
+    /// Connects through the egress selector's proxy, or else the proxy for HTTPS URLs, or else directly.
+    async fn open_stream(&self, host: &str, port: u16) -> Result<Box<dyn EgressStream>, TransportError> {
         if let Some(dialer) = self.target.egress.and_then(EgressType::dialer) {
             // The proxy resolves host names, so only an IP address can be checked here.
-            let is_admin_configured = self.target.is_admin_configured();
-            if let Some(reason) =
-                host.parse().ok().and_then(|ip| blocked_address_reason(ip, is_admin_configured))
+            if let Ok(ip) = host.parse()
+                && let Some(reason) = blocked_address_reason(ip, self.target.is_admin_configured())
             {
-                return Err(format!("dial tcp {host}: {reason}"));
+                return Err(TransportError::Blocked { address: host.to_owned(), reason });
             }
-            return Ok(Box::new(dialer.dial(host, port).await.map_err(text)?));
+            let stream = dialer.dial(host, port).await.map_err(TransportError::Dial)?;
+            return Ok(Box::new(stream));
         }
+
         if !self.target.is_service()
             && self.target.tls.is_some()
             && let Some(tunnel) = egress::tunnel(host, port)
         {
-            return tunnel.await.map_err(text);
+            return tunnel.await.map_err(TransportError::Dial);
         }
-        let addresses = kube_shared_transport::host_network::lookup(host, port).await.map_err(text)?;
+
+        let addresses = host_network::lookup(host, port).await.map_err(TransportError::Dial)?;
         let stream = self.connect(addresses).await?;
         Ok(Box::new(stream))
     }
 
     /// Connects to the first allowed address that accepts the connection.
-    async fn connect(&self, mut addresses: Vec<SocketAddr>) -> Result<TcpStream, String> {
-        let blocked = |address: &SocketAddr| {
-            let reason = blocked_address_reason(address.ip(), self.target.is_admin_configured())?;
-            Some(format!("dial tcp {address}: {reason}"))
+    async fn connect(&self, addresses: Vec<SocketAddr>) -> Result<TcpStream, TransportError> {
+        let mut allowed = Vec::new();
+        let mut first_refusal = None;
+        for address in addresses {
+            match blocked_address_reason(address.ip(), self.target.is_admin_configured()) {
+                None => allowed.push(address),
+                Some(reason) if first_refusal.is_none() => {
+                    first_refusal = Some(TransportError::Blocked { address: address.to_string(), reason });
+                }
+                Some(_) => {}
+            }
+        }
+
+        let Some(&first) = allowed.first() else {
+            return Err(first_refusal.unwrap_or(TransportError::NoSuchHost));
         };
-        let refusal = addresses.iter().find_map(blocked);
-        addresses.retain(|address| blocked(address).is_none());
-        let first = *addresses.first().ok_or_else(|| refusal.unwrap_or_else(|| "no such host".to_owned()))?;
-        let connected = kube_shared_transport::host_network::connect(addresses).await;
-        connected.map_err(|error| format!("dial tcp {first}: connect: {error}"))
+        host_network::connect(allowed)
+            .await
+            .map_err(|cause| TransportError::Connect { address: first, cause })
     }
 
-    async fn read_response(
-        &self,
-        response: Response<Incoming>,
-        (endpoint, connection): (PickedEndpoint, OutboundConnection),
-    ) -> Result<BufferedResponse, String> {
+    async fn read_response(&self, unread: UnreadResponse) -> Result<BufferedResponse, TransportError> {
+        let UnreadResponse { response, endpoint, connection } = unread;
         let status = response.status();
         let location = response.headers().get(LOCATION).and_then(|to| to.to_str().ok()).map(str::to_owned);
+
         let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
-        let body = body.map_err(|error| error.to_string())?.to_bytes();
+        let body = body.map_err(TransportError::Body)?.to_bytes();
         self.pool.release(endpoint, connection);
         Ok(BufferedResponse { status, body, location })
     }

@@ -1,18 +1,20 @@
 //! Loads the target of outbound calls from a kubeconfig file.
 
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kube_api_pki::pki::Identity;
-use kube_api_schema::object::text;
+use kube_api_values::json::{items, text};
 use kube_api_values::yaml::{self, Document};
 use rustls::ClientConfig;
 use serde_json::Value;
 
 use super::OutboundTarget;
-use super::tls::client_config;
+use super::error::{TargetError, UrlError};
+use super::tls::{ClientTlsError, client_config};
 
 /// Unsupported kubeconfig fields. Ignoring them changes a call's destination or credentials.
 const UNSUPPORTED_CLUSTER_FIELDS: [&str; 2] = ["proxy-url", "tls-server-name"];
@@ -34,92 +36,151 @@ struct KubeconfigEntry<'k> {
     dir: &'k Path,
 }
 
+/// A kubeconfig file that describes no usable target.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {cause}", path.display())]
+pub(crate) struct KubeconfigError {
+    path: PathBuf,
+    cause: InvalidKubeconfig,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum InvalidKubeconfig {
+    #[error(transparent)]
+    Unreadable(io::Error),
+    #[error(transparent)]
+    Yaml(#[from] yaml::Error),
+    #[error("there is no {kind} {name:?}")]
+    MissingEntry { kind: &'static str, name: String },
+    #[error("{field} of a {kind} is not supported")]
+    UnsupportedField { kind: &'static str, field: &'static str },
+    /// A file that the kubeconfig names is unreadable.
+    #[error("{}: {cause}", path.display())]
+    File { path: PathBuf, cause: io::Error },
+    #[error("{field} is no text in base64")]
+    NotBase64 { field: String },
+    #[error("{field}: {cause}")]
+    NotText { field: String, cause: io::Error },
+    #[error(transparent)]
+    Url(#[from] UrlError),
+    #[error(transparent)]
+    Tls(#[from] ClientTlsError),
+    #[error(transparent)]
+    Credentials(TargetError),
+}
+
 impl OutboundTarget {
     /// Loads the server and the user credentials of a kubeconfig's current context.
-    pub(crate) fn from_kubeconfig(path: &Path, mode: KubeconfigMode) -> Result<Self, String> {
-        let failed = |error: String| format!("{}: {error}", path.display());
-        let text = kube_shared_base::text::read(path).map_err(|error| failed(error.to_string()))?;
-        let config: Result<Value, _> = match mode {
-            KubeconfigMode::Strict => yaml::from_str(&text),
-            KubeconfigMode::Lenient => Document::parse(&text).and_then(|document| document.decode()),
-        };
-        let config = config.map_err(|error| failed(error.to_string()))?;
-        Self::from_current_context(&config, path.parent().unwrap_or(Path::new("")), mode).map_err(failed)
+    pub(crate) fn from_kubeconfig(path: &Path, mode: KubeconfigMode) -> Result<Self, KubeconfigError> {
+        let dir = path.parent().unwrap_or(Path::new(""));
+        read_kubeconfig(path, mode)
+            .and_then(|config| Self::from_current_context(&config, dir, mode))
+            .map_err(|cause| KubeconfigError { path: path.to_owned(), cause })
     }
 
-    fn from_current_context(config: &Value, dir: &Path, mode: KubeconfigMode) -> Result<Self, String> {
+    fn from_current_context(
+        config: &Value,
+        dir: &Path,
+        mode: KubeconfigMode,
+    ) -> Result<Self, InvalidKubeconfig> {
         let is_strict = mode == KubeconfigMode::Strict;
-        let context = match find_entry(config, "context", text(config, "/current-context")) {
+        let context = match find_entry(config, "context", text(&config["current-context"])) {
             // Without a context, the cluster and the user without a name apply.
             Err(_) if !is_strict => &Value::Null,
             found => found?,
         };
-        let cluster = find_entry(config, "cluster", text(context, "/cluster"))?;
-        let user = match text(context, "/user") {
+        let cluster = find_entry(config, "cluster", text(&context["cluster"]))?;
+        let user = match text(&context["user"]) {
             "" if is_strict => &Value::Null,
             name if is_strict => find_entry(config, "user", name)?,
             name => find_entry(config, "user", name).unwrap_or(&Value::Null),
         };
+
         let cluster = KubeconfigEntry { kind: "cluster", fields: cluster, dir };
         let user = KubeconfigEntry { kind: "user", fields: user, dir };
         if is_strict {
             cluster.reject(&UNSUPPORTED_CLUSTER_FIELDS)?;
             user.reject(&UNSUPPORTED_USER_FIELDS)?;
         }
+
+        // With a TLS configuration, `parse_url` rejects any scheme but HTTPS.
         let server = cluster.text("server");
         let uses_tls = is_strict || !server.to_ascii_lowercase().starts_with("http:");
-        let target = Self::parse_url(server, uses_tls.then(|| tls_config(&cluster, &user)).transpose()?)?;
+        let tls = if uses_tls { Some(tls_config(&cluster, &user)?) } else { None };
+        let target = Self::parse_url(server, tls)?;
+
         match user.authorization()? {
-            Some(credentials) => target.with_authorization(&credentials),
+            Some(credentials) => {
+                target.with_authorization(&credentials).map_err(InvalidKubeconfig::Credentials)
+            }
             None => Ok(target),
         }
     }
 }
 
+fn read_kubeconfig(path: &Path, mode: KubeconfigMode) -> Result<Value, InvalidKubeconfig> {
+    let text = kube_shared_base::text::read(path).map_err(InvalidKubeconfig::Unreadable)?;
+    let config: Value = match mode {
+        KubeconfigMode::Strict => yaml::from_str(&text)?,
+        KubeconfigMode::Lenient => Document::parse(&text)?.decode()?,
+    };
+    Ok(config)
+}
+
 fn tls_config(
     cluster: &KubeconfigEntry<'_>,
     user: &KubeconfigEntry<'_>,
-) -> Result<Arc<ClientConfig>, String> {
+) -> Result<Arc<ClientConfig>, InvalidKubeconfig> {
     cluster.reject(&["insecure-skip-tls-verify"])?;
-    let identity = user.pem("client-certificate")?.zip(user.pem("client-key")?);
-    let identity = identity.map(|(cert_pem, key_pem)| Identity { cert_pem, key_pem });
-    client_config(cluster.pem("certificate-authority")?.as_deref(), identity.as_ref())
+    let identity = match (user.pem("client-certificate")?, user.pem("client-key")?) {
+        (Some(cert_pem), Some(key_pem)) => Some(Identity { cert_pem, key_pem }),
+        _ => None,
+    };
+    let ca_pem = cluster.pem("certificate-authority")?;
+    Ok(client_config(ca_pem.as_deref(), identity.as_ref())?)
 }
 
 /// Finds the cluster, context or user called `name` in a kubeconfig.
-fn find_entry<'k>(config: &'k Value, kind: &str, name: &str) -> Result<&'k Value, String> {
-    let entries = config.get(format!("{kind}s")).and_then(Value::as_array).into_iter().flatten();
-    let found =
-        entries.into_iter().find(|entry| text(entry, "/name") == name).and_then(|entry| entry.get(kind));
-    found.ok_or_else(|| format!("there is no {kind} {name:?}"))
+fn find_entry<'k>(config: &'k Value, kind: &'static str, name: &str) -> Result<&'k Value, InvalidKubeconfig> {
+    items(&config[format!("{kind}s")])
+        .iter()
+        .find(|entry| text(&entry["name"]) == name)
+        .and_then(|entry| entry.get(kind))
+        .ok_or_else(|| InvalidKubeconfig::MissingEntry { kind, name: name.to_owned() })
 }
 
 impl KubeconfigEntry<'_> {
     fn text(&self, name: &str) -> &str {
-        self.fields.get(name).and_then(Value::as_str).unwrap_or_default()
+        text(&self.fields[name])
     }
 
     /// Fails if one of the named fields is set.
-    fn reject(&self, names: &[&str]) -> Result<(), String> {
-        let is_set = |value: &Value| !matches!(value, Value::Null | Value::Bool(false)) && value != "";
-        match names.iter().find(|name| self.fields.get(**name).is_some_and(is_set)) {
-            Some(name) => Err(format!("{name} of a {} is not supported", self.kind)),
-            None => Ok(()),
+    fn reject(&self, fields: &[&'static str]) -> Result<(), InvalidKubeconfig> {
+        for &field in fields {
+            let value = &self.fields[field];
+            let is_unset = matches!(value, Value::Null | Value::Bool(false)) || value == "";
+            if !is_unset {
+                return Err(InvalidKubeconfig::UnsupportedField { kind: self.kind, field });
+            }
         }
+        Ok(())
     }
 
     /// Reads the text file in the field `name`, if that is set.
-    fn read_file(&self, name: &str) -> Result<Option<String>, String> {
+    fn read_file(&self, name: &str) -> Result<Option<String>, InvalidKubeconfig> {
         let path = self.text(name);
         if path.is_empty() {
             return Ok(None);
         }
+
         let path = self.dir.join(path);
-        kube_shared_base::text::read(&path).map(Some).map_err(|error| format!("{}: {error}", path.display()))
+        let contents =
+            kube_shared_base::text::read(&path).map_err(|cause| InvalidKubeconfig::File { path, cause })?;
+        Ok(Some(contents))
     }
 
     /// Reads PEM data from the inline `<name>-data` field, or else from the file in the field `name`.
-    fn pem(&self, name: &str) -> Result<Option<String>, String> {
+    fn pem(&self, name: &str) -> Result<Option<String>, InvalidKubeconfig> {
         let field = format!("{name}-data");
         let data = self.text(&field);
         if data.is_empty() {
@@ -127,23 +188,29 @@ impl KubeconfigEntry<'_> {
         }
 
         // Inline data is a copy of a file, with its encoding and its byte order marks.
-        let bytes =
-            kube_api_values::base64::decode(data).map_err(|_| format!("{field} is no text in base64"))?;
-        kube_shared_base::text::decode(bytes).map(Some).map_err(|error| format!("{field}: {error}"))
+        let Ok(bytes) = kube_api_values::base64::decode(data) else {
+            return Err(InvalidKubeconfig::NotBase64 { field });
+        };
+        let pem = kube_shared_base::text::decode(bytes)
+            .map_err(|cause| InvalidKubeconfig::NotText { field, cause })?;
+        Ok(Some(pem))
     }
 
     /// Returns a user's `Authorization` header, from the first of `username`, `token` and `tokenFile` that is set.
-    fn authorization(&self) -> Result<Option<String>, String> {
-        Ok(match (self.text("username"), self.text("token")) {
-            ("", "") => {
-                let token = self.read_file("tokenFile")?;
-                token.map(|token| format!("Bearer {}", token.trim()))
-            }
-            ("", token) => Some(format!("Bearer {token}")),
-            (name, _) => {
-                Some(format!("Basic {}", STANDARD.encode(format!("{name}:{}", self.text("password")))))
-            }
-        })
+    fn authorization(&self) -> Result<Option<String>, InvalidKubeconfig> {
+        let username = self.text("username");
+        if !username.is_empty() {
+            let credentials = STANDARD.encode(format!("{username}:{}", self.text("password")));
+            return Ok(Some(format!("Basic {credentials}")));
+        }
+
+        let token = self.text("token");
+        if !token.is_empty() {
+            return Ok(Some(format!("Bearer {token}")));
+        }
+
+        let token = self.read_file("tokenFile")?;
+        Ok(token.map(|token| format!("Bearer {}", token.trim())))
     }
 }
 
@@ -165,7 +232,7 @@ mod tests {
         });
         let target = match OutboundTarget::from_current_context(&config, Path::new("/nowhere"), mode) {
             Ok(target) => target,
-            Err(error) => return error,
+            Err(error) => return error.to_string(),
         };
         assert_eq!(target.tls.is_some(), target.url.starts_with("https:"));
         assert!(!format!("{:?}", target.authorization).contains("Bearer"));
@@ -222,7 +289,7 @@ mod tests {
         let fields = json!({"marked-data": STANDARD.encode("\u{feff}a\n\u{feff}b\n"), "utf16-data": STANDARD.encode("a\0")});
         let entry = KubeconfigEntry { kind: "user", fields: &fields, dir: Path::new("") };
         assert_eq!(entry.pem("marked").unwrap().as_deref(), Some("a\nb\n"));
-        assert!(entry.pem("utf16").unwrap_err().starts_with("utf16-data: line 1: "));
+        assert!(entry.pem("utf16").unwrap_err().to_string().starts_with("utf16-data: line 1: "));
     }
 
     #[test]

@@ -8,6 +8,7 @@
 mod address;
 mod client;
 pub(crate) mod egress;
+mod error;
 mod http1;
 mod kubeconfig;
 mod metrics;
@@ -18,6 +19,7 @@ mod target;
 mod tls;
 
 pub(crate) use client::OutboundClient;
+pub(crate) use error::{RequestError, TargetError, TransportError};
 pub(crate) use http1::http1_builder;
 pub(crate) use kubeconfig::KubeconfigMode;
 pub use metrics::ClientRequestRecorder;

@@ -4,38 +4,54 @@ use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::object::{list, text};
 use serde_json::Value;
 
-/// Resolves a Service port to a host and port. Errors use upstream's messages.
+use super::error::ServiceError;
+use super::target::cluster_address;
+
+/// Resolves a Service port to a host and port.
 pub(crate) async fn resolve_service(
     lookup: &dyn Lookup,
     namespace: &str,
     name: &str,
     port: u16,
-) -> Result<(String, u16), String> {
-    let service = lookup.get("", "services", namespace, name).await.map_err(|error| error.to_string())?;
-    let service = service.ok_or_else(|| format!("service {name:?} not found"))?;
-    let service_port = list(&service, "/spec/ports").iter().find(|service_port| service_port["port"] == port);
-    let Some(service_port) =
-        service_port.filter(|_| lookup.dials_endpoints() && text(&service, "/spec/type") != "ExternalName")
-    else {
-        return super::target::cluster_address(&service, name, port);
+) -> Result<(String, u16), ServiceError> {
+    let Some(service) = lookup.get("", "services", namespace, name).await? else {
+        return Err(ServiceError::NotFound { name: name.to_owned() });
     };
-    let slices = lookup
-        .list("discovery.k8s.io", "endpointslices", namespace)
-        .await
-        .map_err(|error| error.to_string())?;
-    let service_slices =
-        slices.iter().filter(|slice| slice["metadata"]["labels"]["kubernetes.io/service-name"] == name);
-    let endpoints = service_slices.flat_map(|slice| ready_endpoints(slice, text(service_port, "/name")));
-    endpoints
-        .min_by_key(|_| lookup.suffix())
-        .ok_or_else(|| format!("no endpoints available for service {name:?}"))
+    if !lookup.dials_endpoints() || text(&service, "/spec/type") == "ExternalName" {
+        return cluster_address(&service, name, port);
+    }
+
+    // EndpointSlices identify a port by its name, since their numbers are those of the pods.
+    let Some(service_port) = list(&service, "/spec/ports").iter().find(|entry| entry["port"] == port) else {
+        return Err(ServiceError::NoPort { name: name.to_owned(), port });
+    };
+    let port_name = text(service_port, "/name");
+
+    let slices = lookup.list("discovery.k8s.io", "endpointslices", namespace).await?;
+    let endpoints = slices
+        .iter()
+        .filter(|slice| slice["metadata"]["labels"]["kubernetes.io/service-name"] == name)
+        .flat_map(|slice| ready_endpoints(slice, port_name));
+
+    // The suffixes are random, so this picks a random endpoint.
+    let picked = endpoints.min_by_key(|_| lookup.suffix());
+    picked.ok_or_else(|| ServiceError::NoEndpoints { name: name.to_owned() })
 }
 
-fn ready_endpoints(slice: &Value, port: &str) -> impl Iterator<Item = (String, u16)> {
-    let port = list(slice, "/ports").iter().find(|service_port| text(service_port, "/name") == port);
-    let port = port.and_then(|port| u16::try_from(port["port"].as_u64()?).ok());
-    let ready = list(slice, "/endpoints").iter().filter(|endpoint| endpoint["conditions"]["ready"] != false);
-    ready.filter_map(move |endpoint| Some((endpoint["addresses"][0].as_str()?.to_owned(), port?)))
+/// Returns the address and port of each endpoint in a slice that is not marked as unready.
+fn ready_endpoints(slice: &Value, port_name: &str) -> Vec<(String, u16)> {
+    let Some(port) = port_number(slice, port_name) else { return Vec::new() };
+    list(slice, "/endpoints")
+        .iter()
+        .filter(|endpoint| endpoint["conditions"]["ready"] != false)
+        .filter_map(|endpoint| endpoint["addresses"][0].as_str())
+        .map(|address| (address.to_owned(), port))
+        .collect()
+}
+
+fn port_number(slice: &Value, port_name: &str) -> Option<u16> {
+    let port = list(slice, "/ports").iter().find(|port| text(port, "/name") == port_name)?;
+    u16::try_from(port["port"].as_u64()?).ok()
 }
 
 #[cfg(test)]
@@ -60,7 +76,10 @@ mod tests {
         store.put("/registry/discovery.k8s.io/endpointslices/n/s-1", slice.to_string()).await.unwrap();
         for (dial_endpoints, host, port) in [(false, "10.96.0.9", 443), (true, "10.0.0.2", 8443)] {
             let lookup = StoreLookup::new(store.clone(), &Config { dial_endpoints, ..Config::default() });
-            assert_eq!(super::resolve_service(&lookup, "n", "s", 443).await, Ok((host.to_owned(), port)));
+            assert_eq!(
+                super::resolve_service(&lookup, "n", "s", 443).await.unwrap(),
+                (host.to_owned(), port)
+            );
         }
     }
 }

@@ -10,6 +10,7 @@ use kube_api_schema::error::Result;
 use serde_json::Value;
 
 use super::client::{BufferedResponse, OutboundClient};
+use super::error::{RequestError, TransportError};
 
 /// A `Lookup` that finds no objects.
 pub(super) struct EmptyObjectLookup;
@@ -35,33 +36,26 @@ impl OutboundClient {
         &self,
         body: Bytes,
         timeout: Duration,
-    ) -> Result<BufferedResponse, String> {
+    ) -> Result<BufferedResponse, RequestError> {
         self.post(&EmptyObjectLookup, body, timeout).await
     }
 
-    /// GETs the target's URL and returns the response body.
-    pub(crate) async fn fetch(&self, timeout: Duration) -> Result<Bytes, String> {
-        let reply = self
-            .with_timeout_and_metrics(
-                ("GET", 0),
-                timeout,
-                self.send_with_redirects(&EmptyObjectLookup, None, timeout),
-            )
-            .await;
-        match reply.map_err(|reason| self.get_error(&reason))? {
-            reply if reply.status.is_success() => Ok(reply.body),
-            // The response body is untrusted, so it is left out of the error.
-            reply => Err(self.get_error(&format!("the server answered {}", reply.status))),
+    /// GETs the target's URL and returns the body of a successful response.
+    pub(crate) async fn fetch(&self, timeout: Duration) -> Result<Bytes, RequestError> {
+        match self.call(&EmptyObjectLookup, None, timeout).await {
+            Ok(reply) if reply.status.is_success() => Ok(reply.body),
+            Ok(reply) => Err(self.fetch_error(TransportError::Status(reply.status))),
+            Err(cause) => Err(self.fetch_error(cause)),
         }
     }
 
     /// GETs the target's URL and parses the response as JSON.
-    pub(crate) async fn fetch_json(&self, timeout: Duration) -> Result<Value, String> {
-        serde_json::from_slice(&self.fetch(timeout).await?)
-            .map_err(|_| self.get_error("the response is not JSON"))
+    pub(crate) async fn fetch_json(&self, timeout: Duration) -> Result<Value, RequestError> {
+        let body = self.fetch(timeout).await?;
+        serde_json::from_slice(&body).map_err(|_| self.fetch_error(TransportError::NotJson))
     }
 
-    fn get_error(&self, reason: &str) -> String {
-        format!("Get {:?}: {reason}", self.target.url)
+    fn fetch_error(&self, cause: TransportError) -> RequestError {
+        RequestError { method: "Get", url: self.target.url.clone(), cause }
     }
 }

@@ -4,13 +4,16 @@ use std::sync::Arc;
 
 use http::{HeaderValue, Uri};
 use kube_api_kinds::lookup::Lookup;
-use kube_api_schema::object::text;
-use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_schema::object::{list, text};
 use rustls::ClientConfig;
 use serde_json::Value;
 
+use super::error::{ServiceError, TargetError, UrlError};
 use super::tls::{bundle_verifier, client_config_with_verifier};
 use crate::net::egress::EgressType;
+
+const HTTP_PORT: u16 = 80;
+const HTTPS_PORT: u16 = 443;
 
 /// The destination, TLS settings and credentials of an outbound call, as in a webhook's `clientConfig`.
 #[derive(Debug, Clone)]
@@ -35,58 +38,60 @@ pub(crate) struct OutboundTarget {
 
 impl OutboundTarget {
     /// Parses a webhook's `clientConfig`.
-    pub(crate) fn new(config: &Value) -> Result<Self, String> {
-        let tls = client_config_with_verifier(bundle_verifier(text(config, "/caBundle"))?, None)?;
-        if let Some(service) = config.get("service").filter(|service| service.is_object()) {
-            let field = |key: &str| service.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
-            let port = service.get("port").and_then(Value::as_u64).and_then(|port| u16::try_from(port).ok());
-            let name = field("name");
-            let namespace = field("namespace");
-            let port = port.unwrap_or(443);
-            let host = format!("{name}.{namespace}.svc");
-            let path = format!("/{}", field("path").trim_start_matches('/'));
-            let url = format!("https://{host}:{port}{path}");
-            let service = Some((name, namespace));
-            return Ok(Self {
-                url,
-                host,
-                port,
-                path,
-                service,
-                tls: Some(tls),
-                authorization: None,
-                is_untrusted_host: false,
-                egress: Some(EgressType::Cluster),
-            });
+    pub(crate) fn new(config: &Value) -> Result<Self, TargetError> {
+        let verifier = bundle_verifier(text(config, "/caBundle"))?;
+        let tls = client_config_with_verifier(verifier, None)?;
+        if config["service"].is_object() {
+            return Ok(Self::from_service(&config["service"], tls));
         }
-        let url = config.get("url").and_then(Value::as_str).unwrap_or_default();
+
+        let url = text(config, "/url");
         if url.is_empty() {
-            return Err("webhook configuration must have either service or URL".to_owned());
+            return Err(TargetError::NoDestination);
         }
-        Self::from_url(url, tls).map_err(|error| format!("Unparsable URL: {error}"))
+        Self::parse_url(url, Some(tls)).map_err(TargetError::WebhookUrl)
+    }
+
+    /// Creates a target for the `service` of a webhook's `clientConfig`.
+    fn from_service(service: &Value, tls: Arc<ClientConfig>) -> Self {
+        let name = text(service, "/name");
+        let namespace = text(service, "/namespace");
+        let host = format!("{name}.{namespace}.svc");
+        let port = service["port"].as_u64().and_then(|port| u16::try_from(port).ok()).unwrap_or(HTTPS_PORT);
+        let path = format!("/{}", text(service, "/path").trim_start_matches('/'));
+
+        Self {
+            url: format!("https://{host}:{port}{path}"),
+            host,
+            port,
+            path,
+            service: Some((name.to_owned(), namespace.to_owned())),
+            tls: Some(tls),
+            authorization: None,
+            is_untrusted_host: false,
+            egress: Some(EgressType::Cluster),
+        }
     }
 
     /// Creates a target for an HTTPS URL that an administrator configured.
-    pub(crate) fn from_url(url: &str, tls: Arc<ClientConfig>) -> Result<Self, String> {
+    pub(crate) fn from_url(url: &str, tls: Arc<ClientConfig>) -> Result<Self, UrlError> {
         Self::parse_url(url, Some(tls))
     }
 
     /// Parses a URL whose scheme must be `https` with `tls`, and `http` without.
-    pub(super) fn parse_url(url: &str, tls: Option<Arc<ClientConfig>>) -> Result<Self, String> {
-        let (scheme, default_port) = if tls.is_some() { ("https", 443) } else { ("http", 80) };
-        let parsed: Uri = url.parse().map_err(|error: http::uri::InvalidUri| error.to_string())?;
+    pub(super) fn parse_url(url: &str, tls: Option<Arc<ClientConfig>>) -> Result<Self, UrlError> {
+        let (scheme, default_port) = if tls.is_some() { ("https", HTTPS_PORT) } else { ("http", HTTP_PORT) };
+        let parsed: Uri = url.parse()?;
         let host = parsed.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
         if parsed.scheme_str() != Some(scheme) || host.is_empty() {
-            return Err(format!("{url:?} is no {scheme} URL with a host"));
+            return Err(UrlError::SchemeOrHost { url: url.to_owned(), scheme });
         }
-        let path = parsed.path_and_query().map(ToString::to_string).unwrap_or_default();
-        let url = url.to_owned();
-        let port = parsed.port_u16().unwrap_or(default_port);
+
         Ok(Self {
-            url,
+            url: url.to_owned(),
             host,
-            port,
-            path,
+            port: parsed.port_u16().unwrap_or(default_port),
+            path: parsed.path_and_query().map_or_default(ToString::to_string),
             service: None,
             tls,
             authorization: None,
@@ -97,7 +102,7 @@ impl OutboundTarget {
 
     /// Creates a target for an HTTPS URL that this target's server returned. The new target counts as
     /// administrator-configured only if this one does and the host is the same.
-    pub(crate) fn for_referenced_url(&self, url: &str) -> Result<Self, String> {
+    pub(crate) fn for_referenced_url(&self, url: &str) -> Result<Self, TargetError> {
         let target = Self::parse_url(url, self.tls.clone())?;
         Ok(Self {
             is_untrusted_host: self.is_untrusted_host || target.host != self.host,
@@ -108,34 +113,44 @@ impl OutboundTarget {
 
     /// Resolves a redirect's `Location`. The result keeps the Service and the credentials only if the host
     /// and port are unchanged.
-    pub(super) fn redirected(&self, location: &str) -> Result<Self, String> {
+    pub(super) fn redirected(&self, location: &str) -> Result<Self, TargetError> {
+        let url = self.absolute_url(location);
+        let next = self.for_referenced_url(&url).map_err(|_| TargetError::Redirect)?;
+        if next.authority() != self.authority() {
+            return Ok(next);
+        }
+        Ok(Self { url: next.url, path: next.path, ..self.clone() })
+    }
+
+    /// Resolves a URL reference against this target's URL, and drops its fragment.
+    fn absolute_url(&self, reference: &str) -> String {
+        let reference = reference.split('#').next().unwrap_or_default();
+        let has_scheme = reference.split_once(['/', '?']).is_some_and(|(start, _)| start.ends_with(':'));
         let authority = self.authority();
         let path = self.path_or_root().split('?').next().unwrap_or_default();
-        let location = location.split('#').next().unwrap_or_default();
-        let url = match location.split_once(['/', '?']) {
-            Some((scheme, _)) if scheme.ends_with(':') => location.to_owned(),
-            _ if location.starts_with("//") => format!("https:{location}"),
-            _ if location.starts_with('/') => format!("https://{authority}{location}"),
-            _ if location.starts_with('?') => format!("https://{authority}{path}{location}"),
-            _ => format!("https://{authority}{}/{location}", path.rsplit_once('/').unwrap_or_default().0),
-        };
-        let next =
-            self.for_referenced_url(&url).map_err(|_| "redirected to something that is no https URL")?;
-        Ok(if next.authority() == authority {
-            Self { url: next.url, path: next.path, ..self.clone() }
+
+        if has_scheme {
+            reference.to_owned()
+        } else if reference.starts_with("//") {
+            format!("https:{reference}")
+        } else if reference.starts_with('/') {
+            format!("https://{authority}{reference}")
+        } else if reference.starts_with('?') {
+            format!("https://{authority}{path}{reference}")
         } else {
-            next
-        })
+            let (directory, _) = path.rsplit_once('/').unwrap_or_default();
+            format!("https://{authority}{directory}/{reference}")
+        }
     }
 
     /// Adds a bearer token to the target's credentials.
-    pub(crate) fn with_token(self, token: &str) -> Result<Self, String> {
+    pub(crate) fn with_token(self, token: &str) -> Result<Self, TargetError> {
         self.with_authorization(&format!("Bearer {token}"))
     }
 
     /// Sets the `Authorization` header, marked as sensitive so that it is never logged.
-    pub(super) fn with_authorization(self, credentials: &str) -> Result<Self, String> {
-        let mut header = HeaderValue::from_str(credentials).map_err(|_| "the token cannot be sent")?;
+    pub(super) fn with_authorization(self, credentials: &str) -> Result<Self, TargetError> {
+        let mut header = HeaderValue::from_str(credentials).map_err(|_| TargetError::Token)?;
         header.set_sensitive(true);
         Ok(Self { authorization: Some(header), ..self })
     }
@@ -143,7 +158,7 @@ impl OutboundTarget {
     /// Returns the host and port for the `Host` header.
     pub(super) fn authority(&self) -> String {
         let host = if self.host.contains(':') { format!("[{}]", self.host) } else { self.host.clone() };
-        let default_port = if self.tls.is_some() { 443 } else { 80 };
+        let default_port = if self.tls.is_some() { HTTPS_PORT } else { HTTP_PORT };
         if self.port == default_port { host } else { format!("{host}:{}", self.port) }
     }
 
@@ -166,24 +181,23 @@ impl OutboundTarget {
     }
 
     /// Returns the host and port to dial, resolving the Service if the target is one.
-    pub(super) async fn dial_address(&self, lookup: &dyn Lookup) -> Result<(String, u16), String> {
+    pub(super) async fn dial_address(&self, lookup: &dyn Lookup) -> Result<(String, u16), ServiceError> {
         let Some((name, namespace)) = &self.service else { return Ok((self.host.clone(), self.port)) };
         super::resolve_service(lookup, namespace, name, self.port).await
     }
 }
 
-/// Returns the cluster IP or external name of a Service, with the port. Errors use upstream's messages.
-pub(crate) fn cluster_address(service: &Value, name: &str, port: u16) -> Result<(String, u16), String> {
-    let kind = text(service, "/spec/type");
-    if kind == "ExternalName" {
+/// Returns the cluster IP or external name of a Service, with the port.
+pub(crate) fn cluster_address(service: &Value, name: &str, port: u16) -> Result<(String, u16), ServiceError> {
+    if text(service, "/spec/type") == "ExternalName" {
         return Ok((text(service, "/spec/externalName").to_owned(), port));
     }
-    let ports = service.at("/spec/ports").and_then(Value::as_array);
-    if !ports.into_iter().flatten().any(|entry| entry["port"] == port) {
-        return Err(format!("no service port {port} found for service {name:?}"));
+    if !list(service, "/spec/ports").iter().any(|entry| entry["port"] == port) {
+        return Err(ServiceError::NoPort { name: name.to_owned(), port });
     }
+
     match text(service, "/spec/clusterIP") {
-        "" | "None" => Err("cannot route to service with ClusterIP \"None\"".to_owned()),
+        "" | "None" => Err(ServiceError::Headless),
         address => Ok((address.to_owned(), port)),
     }
 }
@@ -218,7 +232,7 @@ mod tests {
         ] {
             let found =
                 cluster_address(&service(spec), "hook", port).map(|(host, port)| format!("{host}:{port}"));
-            assert_eq!(found.unwrap_or_else(|error| error), expected);
+            assert_eq!(found.unwrap_or_else(|error| error.to_string()), expected);
         }
     }
 

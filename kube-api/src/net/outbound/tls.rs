@@ -12,36 +12,62 @@ use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 
 static SYSTEM_VERIFIER: LazyLock<Verifier> = LazyLock::new(|| Verifier::with_system_roots([]));
 
+/// The CAs or the client certificate for outbound calls are unusable.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ClientTlsError {
+    #[error("unable to load root certificates: {0}")]
+    BundleEncoding(base64::Error),
+    #[error("unable to load root certificates: {0}")]
+    EmptyBundle(NoCertificates),
+    #[error(transparent)]
+    Certificates(#[from] NoCertificates),
+    #[error("the client key is not PEM")]
+    MalformedKey,
+    #[error(transparent)]
+    Rustls(#[from] rustls::Error),
+}
+
+/// PEM data has no well-formed certificate.
+#[derive(Debug, thiserror::Error)]
+#[error("data does not contain any valid RSA or ECDSA certificates")]
+pub(crate) struct NoCertificates;
+
 /// Builds a TLS configuration that trusts the given PEM CAs, or the system roots if there are none.
 pub(crate) fn client_config(
     ca_pem: Option<&str>,
     identity: Option<&Identity>,
-) -> Result<Arc<ClientConfig>, String> {
-    let verifier = ca_pem.map(|pem| parse_certificates(pem.as_bytes()).map(Verifier::new)).transpose()?;
-    client_config_with_verifier(verifier.unwrap_or_else(|| SYSTEM_VERIFIER.clone()), identity)
+) -> Result<Arc<ClientConfig>, ClientTlsError> {
+    let verifier = match ca_pem {
+        Some(pem) => Verifier::new(parse_certificates(pem.as_bytes())?),
+        None => SYSTEM_VERIFIER.clone(),
+    };
+    client_config_with_verifier(verifier, identity)
 }
 
 /// Builds a verifier that trusts a `caBundle` (base64-encoded PEM), or the system roots if the bundle is empty.
-pub(crate) fn bundle_verifier(bundle: &str) -> Result<Verifier, String> {
+pub(crate) fn bundle_verifier(bundle: &str) -> Result<Verifier, ClientTlsError> {
     if bundle.is_empty() {
         return Ok(SYSTEM_VERIFIER.clone());
     }
-    let found =
-        base64::decode(bundle).map_err(|error| error.to_string()).and_then(|pem| parse_certificates(&pem));
-    found.map(Verifier::new).map_err(|error| format!("unable to load root certificates: {error}"))
+
+    let pem = base64::decode(bundle).map_err(ClientTlsError::BundleEncoding)?;
+    let certificates = parse_certificates(&pem).map_err(ClientTlsError::EmptyBundle)?;
+    Ok(Verifier::new(certificates))
 }
 
+/// Builds a TLS configuration that checks servers with `verifier`, and presents `identity` if there is one.
 pub(crate) fn client_config_with_verifier(
     verifier: Verifier,
     identity: Option<&Identity>,
-) -> Result<Arc<ClientConfig>, String> {
-    let builder = verifier.client_config().map_err(|error| error.to_string())?;
+) -> Result<Arc<ClientConfig>, ClientTlsError> {
+    let builder = verifier.client_config()?;
     let Some(identity) = identity else { return Ok(Arc::new(builder.with_no_client_auth())) };
+
     let chain = parse_certificates(identity.cert_pem.as_bytes())?;
-    let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes());
-    let key = key.map_err(|_| "the client key is not PEM".to_owned())?;
-    let key = crypto_provider().key_provider.load_private_key(key).map_err(|error| error.to_string())?;
-    let client_cert = certified_key(chain, key).map_err(|error| error.to_string())?;
+    let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes())
+        .map_err(|_| ClientTlsError::MalformedKey)?;
+    let key = crypto_provider().key_provider.load_private_key(key)?;
+    let client_cert = certified_key(chain, key)?;
     Ok(Arc::new(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(client_cert)))))
 }
 
@@ -60,10 +86,10 @@ fn certified_key(
 }
 
 /// Parses PEM certificates. Malformed blocks are skipped, as in Go.
-fn parse_certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
+fn parse_certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, NoCertificates> {
     let found: Vec<_> = CertificateDer::pem_slice_iter(pem).flatten().collect();
     if !found.iter().any(|der| x509_parser::parse_x509_certificate(der).is_ok()) {
-        return Err("data does not contain any valid RSA or ECDSA certificates".to_owned());
+        return Err(NoCertificates);
     }
     Ok(found)
 }

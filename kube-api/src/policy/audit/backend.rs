@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::dropped::DroppedEventCounters;
 use super::queue::AuditBatchQueue;
 use super::{AuditDeliveryConfig, AuditError, AuditSink, DeliveryMode, Event, Level, Truncation};
+use crate::net::outbound::TransportError;
 
 /// A destination for encoded audit events, such as a log file or a webhook.
 #[async_trait]
@@ -43,9 +44,9 @@ pub(super) enum DeliveryError {
     /// A write to the log failed. All requests whose events it held share the error.
     #[error("{0}")]
     Write(Arc<std::io::Error>),
-    /// A request to the webhook failed. Holds the message of the outbound client.
+    /// A request to the webhook failed.
     #[error("{0}")]
-    Request(String),
+    Request(Arc<TransportError>),
     #[error("context deadline exceeded")]
     Timeout,
 }

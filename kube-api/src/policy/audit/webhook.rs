@@ -47,7 +47,7 @@ impl WebhookConfig {
 pub fn webhook(config: &WebhookConfig) -> Result<Arc<dyn AuditSink>, AuditError> {
     config.delivery.validate().map_err(AuditError)?;
     let target = OutboundTarget::from_kubeconfig(&config.kubeconfig, KubeconfigMode::Lenient);
-    let client = OutboundClient::new(target.map_err(AuditError)?);
+    let client = OutboundClient::new(target.map_err(|error| AuditError(error.to_string()))?);
     let backend = WebhookBackend { client, initial_backoff: config.initial_backoff };
     Ok(Arc::new(BackendSink::new(Arc::new(backend), &config.delivery)))
 }
@@ -87,7 +87,7 @@ impl WebhookBackend {
     /// Makes one attempt to deliver an `EventList`.
     async fn send(&self, list: Bytes) -> Result<(), DeliveryError> {
         match tokio::time::timeout(REQUEST_TIMEOUT, self.client.deliver(list)).await {
-            Ok(result) => result.map_err(DeliveryError::Request),
+            Ok(result) => result.map_err(|error| DeliveryError::Request(Arc::new(error))),
             Err(_) => Err(DeliveryError::Timeout),
         }
     }

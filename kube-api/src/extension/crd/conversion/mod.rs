@@ -65,7 +65,9 @@ impl WebhookConverter {
             crd_name: text(crd, "/metadata/name").to_owned(),
             schemas: schemas.clone(),
             review_version: versions.find_map(supported),
-            client: OutboundTarget::new(&without_blank_ca_bundle(config)).map(OutboundClient::new),
+            client: OutboundTarget::new(&without_blank_ca_bundle(config))
+                .map(OutboundClient::new)
+                .map_err(|error| error.to_string()),
         })
     }
 
@@ -113,7 +115,10 @@ impl WebhookConverter {
             .with("desired-api-version", version)
             .with_number("object-count", objects.len().try_into().unwrap_or_default())
             .with("UID", &uid);
-        let response = span.instrument(client.post(lookup, request.into(), TIMEOUT)).await?;
+        let response = span
+            .instrument(client.post(lookup, request.into(), TIMEOUT))
+            .await
+            .map_err(|error| error.to_string())?;
         review::status_error(response.status).map_or(Ok(()), Err)?;
         review::decode_response(review, &uid, &response.body)
     }

@@ -10,7 +10,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::metrics::IssuerMetrics;
-use crate::net::outbound::{OutboundClient, OutboundTarget};
+use crate::net::outbound::{OutboundClient, OutboundTarget, RequestError, TargetError};
 
 /// The timeout for fetching one document from a provider.
 pub(super) const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
@@ -25,12 +25,11 @@ const MAX_KEYS: usize = 256;
 /// An error from fetching a document from a provider.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FetchError {
-    /// A URL or access token from the provider is unusable. Holds the message of the [`OutboundTarget`].
-    #[error("{0}")]
-    Target(String),
-    /// The request failed. Holds the message of the [`OutboundClient`].
-    #[error("{0}")]
-    Request(String),
+    /// A URL or access token from the provider is unusable.
+    #[error(transparent)]
+    Target(TargetError),
+    #[error(transparent)]
+    Request(RequestError),
     #[error("the document is that of another issuer than {expected:?}")]
     WrongIssuer { expected: String },
     #[error("the key set is not JSON")]

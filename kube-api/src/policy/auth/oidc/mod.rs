@@ -120,14 +120,15 @@ impl OidcProvider {
             "" => None,
             pem => Some(pem),
         };
-        let tls = client_config(ca_pem, None).map_err(ConfigurationError::Connection)?;
+        let tls =
+            client_config(ca_pem, None).map_err(|error| ConfigurationError::Connection(error.to_string()))?;
 
         let discovery_url = match issuer.discovery_url {
             Some(url) if !url.is_empty() => url,
             _ => RemoteKeySet::discovery_url(&issuer.url),
         };
         let discovery_target = OutboundTarget::from_url(&discovery_url, tls)
-            .map_err(ConfigurationError::Connection)?
+            .map_err(|error| ConfigurationError::Connection(error.to_string()))?
             .with_egress(EgressType::parse(&issuer.egress_selector_type));
         let keys = RemoteKeySet::new(&issuer.url, discovery_target);
 

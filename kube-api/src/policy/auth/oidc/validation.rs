@@ -109,7 +109,11 @@ fn validate_issuer(
     if !ca_pem.is_empty()
         && let Err(error) = client_config(Some(ca_pem), None)
     {
-        errors.push(FieldError::invalid(format!("{path}.certificateAuthority"), "<omitted>", error));
+        errors.push(FieldError::invalid(
+            format!("{path}.certificateAuthority"),
+            "<omitted>",
+            error.to_string(),
+        ));
     }
 
     validate_egress(&issuer.egress_selector_type, path, errors);

@@ -117,7 +117,7 @@ impl WebhookAuthorizer {
             return Err(ConfigurationError::Fields(errors));
         }
         let target = OutboundTarget::from_kubeconfig(kubeconfig, KubeconfigMode::Strict)
-            .map_err(ConfigurationError::Connection)?;
+            .map_err(|error| ConfigurationError::Connection(error.to_string()))?;
         Ok(Self {
             client: OutboundClient::new(target),
             settings,

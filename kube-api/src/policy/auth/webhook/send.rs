@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use serde_json::Value;
 
-use crate::net::outbound::OutboundClient;
+use crate::net::outbound::{OutboundClient, RequestError};
 
 /// The retry policy for transient webhook errors: maximum attempts, initial backoff and backoff factor.
 const MAX_ATTEMPTS: usize = 5;
@@ -16,9 +16,9 @@ const BACKOFF_FACTOR: f64 = 1.5;
 /// The reason why a webhook gave no verdict on a review.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ReviewError {
-    /// No response arrived. Holds the message of the [`OutboundClient`].
-    #[error("{0}")]
-    Request(String),
+    /// No response arrived.
+    #[error(transparent)]
+    Request(RequestError),
     #[error("the server answered {0}")]
     Status(StatusCode),
     #[error("the response is not a review")]

@@ -57,7 +57,7 @@ impl TokenWebhook {
         cache_ttl: Duration,
     ) -> Result<Self, ConfigurationError> {
         let target = OutboundTarget::from_kubeconfig(kubeconfig, KubeconfigMode::Strict)
-            .map_err(ConfigurationError::Connection)?;
+            .map_err(|error| ConfigurationError::Connection(error.to_string()))?;
         Ok(Self {
             client: OutboundClient::new(target),
             version,
