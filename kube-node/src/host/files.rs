@@ -40,6 +40,11 @@ pub(crate) fn is_same_file(one: &Path, other: &Path) -> bool {
     one.dev() == other.dev() && one.ino() == other.ino()
 }
 
+/// Lists a directory as far as it can be read. A missing directory has no entries.
+pub(crate) fn readable_entries(dir: &Path) -> impl Iterator<Item = std::fs::DirEntry> + use<> {
+    std::fs::read_dir(dir).into_iter().flatten().flatten()
+}
+
 /// Reads a one-line file of `/proc`, `/sys` or `/etc`. An unreadable one gives an empty string.
 pub(crate) fn read_trimmed(path: &str) -> String {
     std::fs::read_to_string(path).unwrap_or_default().trim().to_owned()

@@ -33,6 +33,8 @@ pub(crate) struct FileProjection {
 pub(crate) type VolumePayload = BTreeMap<PathBuf, FileProjection>;
 
 const DATA_LINK: &str = "..data";
+/// The highest number that is appended to the name of a timestamped directory to make it unique.
+const MAX_SUFFIX: u32 = 100;
 /// The minimum mode bits of a file when the pod has an `fsGroup`, as upstream.
 const FS_GROUP_FILE_MODE: u32 = 0o440;
 /// The minimum mode bits of a directory when the pod has an `fsGroup`, including setgid so that new files
@@ -47,18 +49,21 @@ pub(crate) fn write(
     group: Option<u32>,
     now: Timestamp,
 ) -> Result<bool> {
-    payload.keys().try_for_each(|path| check_path(path))?;
+    for path in payload.keys() {
+        check_path(path)?;
+    }
     let writer = AtomicWriter { payload, group };
     writer.write(target, now).map_err(Error::io(format!("write {}", target.display())))
 }
 
 fn check_path(path: &Path) -> Result<()> {
-    let hidden = path.to_str().is_none_or(|p| p.starts_with(".."));
-    let normal = path.components().all(|part| matches!(part, Component::Normal(_)));
-    match normal && !hidden && path.components().next().is_some() {
-        true => Ok(()),
-        false => Err(Error::Invalid(format!("invalid path in volume: {}", path.display()))),
+    // Names that start with two dots belong to the writer itself.
+    let is_reserved = path.to_str().is_none_or(|text| text.starts_with(".."));
+    let stays_inside = path.components().all(|part| matches!(part, Component::Normal(_)));
+    if path.is_empty() || is_reserved || !stays_inside {
+        return Err(Error::Invalid(format!("invalid path in volume: {}", path.display())));
     }
+    Ok(())
 }
 
 /// Writes the desired files of a volume.
@@ -102,16 +107,23 @@ impl AtomicWriter<'_> {
 
     /// Returns whether a directory contains exactly the payload's files.
     fn matches_dir(&self, dir: &SafeDir) -> bool {
-        let dirs = self.dirs();
-        let is_expected = |path: &Path| self.payload.contains_key(path) || dirs.contains(path);
-        let has_only_expected = |parent: &&Path| {
-            let names = dir.open_dir(parent).and_then(|dir| dir.entry_names());
-            names.is_ok_and(|mut names| {
-                names.all(|name| name.is_ok_and(|name| is_expected(&parent.join(name))))
-            })
-        };
+        // A directory that cannot be listed is replaced like one that differs.
         self.payload.iter().all(|(path, file)| self.matches_file(dir, path, file))
-            && dirs.iter().all(has_only_expected)
+            && self.has_only_expected_entries(dir).unwrap_or(false)
+    }
+
+    fn has_only_expected_entries(&self, dir: &SafeDir) -> io::Result<bool> {
+        let dirs = self.dirs();
+        for parent in &dirs {
+            let names = dir.open_dir(parent)?.entry_names()?;
+            for name in names {
+                let path = parent.join(name?);
+                if !self.payload.contains_key(&path) && !dirs.contains(path.as_path()) {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
     }
 
     fn matches_file(&self, dir: &SafeDir, path: &Path, file: &FileProjection) -> bool {
@@ -125,27 +137,25 @@ impl AtomicWriter<'_> {
         let group_bits = if self.group.is_some() { FS_GROUP_DIR_MODE } else { 0 };
         let access = FileModeAndOwner { mode: 0o755 | group_bits, owner: None, group: self.group };
         let (name, new_dir) = create_timestamped_dir(volume, now, access)?;
-        let filled = self.write_payload(&new_dir, access).and_then(|()| {
-            if volume.read_link(OsStr::new(DATA_LINK)).is_none() {
-                volume.remove(OsStr::new(DATA_LINK))?;
-            }
-            volume.replace_symlink(OsStr::new(DATA_LINK), Path::new(&name))
-        });
-        if filled.is_err() {
+
+        let committed = self.write_payload(&new_dir, access).and_then(|()| set_data_link(volume, &name));
+        if let Err(error) = committed {
             // Remove the partial directory, because the write may have failed for lack of space. Any
             // leftovers are removed by the next update.
             let _ = volume.remove(&name);
+            return Err(error);
         }
-        filled.map(|()| name)
+        Ok(name)
     }
 
     fn write_payload(&self, new_dir: &SafeDir, access: FileModeAndOwner) -> io::Result<()> {
-        for dir in self.dirs().into_iter().filter(|path| !path.as_os_str().is_empty()) {
+        for dir in self.dirs().into_iter().filter(|path| !path.is_empty()) {
             new_dir.create_dir(dir, access)?;
         }
-        self.payload
-            .iter()
-            .try_for_each(|(path, file)| new_dir.create_file(path, &file.data, self.file_access(file)))
+        for (path, file) in self.payload {
+            new_dir.create_file(path, &file.data, self.file_access(file))?;
+        }
+        Ok(())
     }
 
     /// Creates the user-visible symlinks.
@@ -168,19 +178,31 @@ impl AtomicWriter<'_> {
     /// that cannot be removed is deleted with the pod.
     fn remove_stale(&self, volume: &SafeDir, current: &OsStr) {
         let top_level = self.top_level_names();
-        let is_stale = |name: &OsStr| match name.as_bytes().starts_with(b"..") {
-            true => name != DATA_LINK && name != current,
-            false => {
+        let Ok(names) = volume.entry_names() else { return };
+        for name in names.flatten() {
+            let name = name.as_os_str();
+            let is_stale = if name.as_bytes().starts_with(b"..") {
+                name != DATA_LINK && name != current
+            } else {
                 !top_level.contains(name)
                     && volume.read_link(name).is_some_and(|to| to.starts_with(DATA_LINK))
-            }
-        };
-        for name in volume.entry_names().into_iter().flatten().flatten().filter(|name| is_stale(name)) {
-            if let Err(error) = volume.remove(&name) {
+            };
+
+            if is_stale && let Err(error) = volume.remove(name) {
                 tracing::debug!(?name, %error, "failed to remove a volume's old files");
             }
         }
     }
+}
+
+/// Points `..data` at a timestamped directory, which commits the update.
+fn set_data_link(volume: &SafeDir, dir_name: &OsStr) -> io::Result<()> {
+    let link = OsStr::new(DATA_LINK);
+    // Something else may have the link's name, and renaming a symlink cannot replace a directory.
+    if volume.read_link(link).is_none() {
+        volume.remove(link)?;
+    }
+    volume.replace_symlink(link, Path::new(dir_name))
 }
 
 /// Returns the directory that `..data` points to, if it is a timestamped directory inside the volume.
@@ -201,11 +223,11 @@ fn create_timestamped_dir(
     access: FileModeAndOwner,
 ) -> io::Result<(OsString, SafeDir)> {
     let time = now.strftime("..%Y_%m_%d_%H_%M_%S.%N").to_string();
-    let mut number = 0;
+    let mut suffix = 0;
     loop {
-        let name = OsString::from(if number == 0 { time.clone() } else { format!("{time}_{number}") });
+        let name = OsString::from(if suffix == 0 { time.clone() } else { format!("{time}_{suffix}") });
         match volume.create_dir(Path::new(&name), access) {
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists && number < 100 => number += 1,
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists && suffix < MAX_SUFFIX => suffix += 1,
             created => return created.map(|dir| (name, dir)),
         }
     }

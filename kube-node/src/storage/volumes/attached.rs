@@ -50,15 +50,14 @@ impl AttachedVolumes {
     /// Updates the attached volumes from a Node, unless its resourceVersion is not newer.
     pub(crate) fn observe_node(&self, node: &Node) {
         let version = revision_of(node);
-        let status = node.status.as_ref();
+        let attached = node.status.as_ref().and_then(|status| status.volumes_attached.as_deref());
         self.state.send_if_modified(|state| {
-            let is_new = version > state.version;
-            if is_new {
-                let volumes = status.into_iter().flat_map(|status| status.volumes_attached.iter().flatten());
-                state.volumes = volumes.map(|volume| volume.name.clone()).collect();
-                state.version = version;
+            if version <= state.version {
+                return false;
             }
-            is_new
+            state.volumes = attached.unwrap_or_default().iter().map(|volume| volume.name.clone()).collect();
+            state.version = version;
+            true
         });
     }
 

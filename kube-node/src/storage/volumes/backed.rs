@@ -45,7 +45,7 @@ pub(super) struct VolumeSetupContext<'a> {
 impl VolumeSetupContext<'_> {
     /// Returns the `fsGroup` to apply to the volume's files, or `None` if the volume is read-only.
     pub(super) fn group(&self) -> Option<FsGroup> {
-        self.group.filter(|_| !self.read_only)
+        if self.read_only { None } else { self.group }
     }
 
     /// Runs blocking work that applies [`Self::group`], and records events if it keeps the pod waiting.
@@ -53,12 +53,15 @@ impl VolumeSetupContext<'_> {
         &self,
         work: impl FnOnce() -> Result<()> + Send + 'static,
     ) -> Result<()> {
-        let warn = |message| {
-            if let Some(events) = self.events.filter(|_| self.group().is_some()) {
-                events.pod(self.pod, None, Level::Warning, "VolumePermissionChangeInProgress", message);
-            }
-        };
-        warn_while_slow(self.name, blocking(work), warn).await
+        warn_while_slow(self.name, blocking(work), |message| self.warn_of_slow_change(message)).await
+    }
+
+    fn warn_of_slow_change(&self, message: String) {
+        if self.group().is_some()
+            && let Some(events) = self.events
+        {
+            events.pod(self.pod, None, Level::Warning, "VolumePermissionChangeInProgress", message);
+        }
     }
 
     /// Returns the volume's directory under the pod's.
@@ -71,19 +74,19 @@ impl VolumeSetupContext<'_> {
         let name = dir_names::for_claim(self.pod, volume, &bound.name);
         let dirs = self.dirs.clone();
         let volume = volume.name.clone();
-        let record = move || {
+        let pv_dir_name = blocking(move || {
             let is_recorded =
                 dir_names::record(&dirs, &volume, &name).map_err(io("write", &dirs.volume_names()))?;
             Ok(is_recorded.then_some(name))
-        };
-        Ok(Self { pv_dir_name: blocking(record).await?, ..self })
+        })
+        .await?;
+        Ok(Self { pv_dir_name, ..self })
     }
 
+    /// Returns the result for a volume that is ready at `path`.
     pub(super) fn setup_at(&self, path: PathBuf) -> VolumeSetupResult {
-        VolumeSetupResult::new(
-            path,
-            if self.read_only { VolumeWriteAccess::ReadOnly } else { VolumeWriteAccess::Containers },
-        )
+        let writer = if self.read_only { VolumeWriteAccess::ReadOnly } else { VolumeWriteAccess::Containers };
+        VolumeSetupResult::new(path, writer)
     }
 
     /// Makes the volume read-only if its source specifies `readOnly`.
@@ -108,30 +111,29 @@ impl VolumeManager {
             pv_dir_name: None,
             read_only: false,
             is_new,
-            group: FsGroup::from_pod(pod).filter(|_| is_new),
+            group: if is_new { FsGroup::from_pod(pod) } else { None },
             events: self.events.as_ref(),
         };
-        match (claim_name(pod, volume), &volume.csi, &volume.nfs) {
-            (Some((claim, read_only)), ..) => {
-                let fetched = get_bound_claim(&self.client, pod, &claim, volume.ephemeral.is_some()).await;
-                let bound = BoundClaim::resolve(dirs, &claim, fetched).await?;
-                bound.check_mode(pod, &volume.name)?;
-                if is_new {
-                    bound.check_usable(&self.client, &self.config.node_name).await?;
-                }
-                self.reserve_exclusive(pod, &bound, dirs).await?;
-                let pod_volume =
-                    pod_volume.with_read_only(Some(read_only)).named_after(volume, &bound).await?;
-                self.set_up_claim(pod_volume, bound).await
+
+        if let Some((claim, read_only)) = claim_name(pod, volume) {
+            let fetched = get_bound_claim(&self.client, pod, &claim, volume.ephemeral.is_some()).await;
+            let bound = BoundClaim::resolve(dirs, &claim, fetched).await?;
+            bound.check_mode(pod, &volume.name)?;
+            if is_new {
+                bound.check_usable(&self.client, &self.config.node_name).await?;
             }
-            (_, Some(source), _) => {
-                self.set_up_inline_csi(pod_volume.with_read_only(source.read_only), source).await
-            }
-            (_, _, Some(source)) => {
-                Ok(mount_nfs(pod_volume.with_read_only(source.read_only), source, &[]).await?)
-            }
-            _ => Err(Error::Unsupported("this kind of volume").into()),
+            self.reserve_exclusive(pod, &bound, dirs).await?;
+
+            let pod_volume = pod_volume.with_read_only(Some(read_only)).named_after(volume, &bound).await?;
+            return self.set_up_claim(pod_volume, bound).await;
         }
+        if let Some(source) = &volume.csi {
+            return self.set_up_inline_csi(pod_volume.with_read_only(source.read_only), source).await;
+        }
+        if let Some(source) = &volume.nfs {
+            return Ok(mount_nfs(pod_volume.with_read_only(source.read_only), source, &[]).await?);
+        }
+        Err(Error::Unsupported("this kind of volume").into())
     }
 
     async fn set_up_claim(
@@ -147,17 +149,19 @@ impl VolumeManager {
 
         // Containers need neither the link nor the record, so a full disk must not fail the mount.
         let name = bound.name.clone();
-        let warn = |error: &Error| tracing::warn!(volume = name, %error, "failed to record a volume");
         if setup.is_block
             && let Err(error) = link_device(setup.volume.path.clone(), dirs, &bound).await
         {
-            warn(&error);
+            tracing::warn!(volume = name, %error, "failed to link a block volume, using it anyway");
         }
 
-        let is_first = bound.record(dirs).await.inspect_err(warn).unwrap_or_default();
-        if is_first && setup.is_block {
-            let message = format!("MapVolume.MapPodDevice succeeded for volume {name:?}");
-            setup.events.push((Level::Normal, "SuccessfulMountVolume", message));
+        match bound.record(dirs).await {
+            Ok(is_first) if is_first && setup.is_block => {
+                let message = format!("MapVolume.MapPodDevice succeeded for volume {name:?}");
+                setup.events.push((Level::Normal, "SuccessfulMountVolume", message));
+            }
+            Ok(_) => {}
+            Err(error) => tracing::warn!(volume = name, %error, "failed to record a volume, using it anyway"),
         }
         Ok(setup)
     }
@@ -171,21 +175,23 @@ impl VolumeManager {
         if let Some(source) = &spec.csi {
             return self.set_up_csi(pod_volume.with_read_only(source.read_only), source, Some(bound)).await;
         }
-        match (&spec.local, &spec.host_path, &spec.nfs) {
-            (Some(source), ..) => self.set_up_local(pod_volume, source, bound).await,
-            _ if bound.is_block() => {
-                Err(Error::Unsupported("volumeMode Block of this kind of persistent volume").into())
-            }
-            (_, Some(source), _) => {
-                let path = self.set_up_host_path(pod_volume.pod, source).await?;
-                Ok(apply_host_path_options(pod_volume, path, bound).await?)
-            }
-            (_, _, Some(source)) => {
-                Ok(mount_nfs(pod_volume.with_read_only(source.read_only), source, bound.mount_options())
-                    .await?)
-            }
-            _ => Err(Error::Unsupported("this kind of persistent volume").into()),
+        if let Some(source) = &spec.local {
+            return self.set_up_local(pod_volume, source, bound).await;
         }
+
+        // The remaining sources provide only filesystems.
+        if bound.is_block() {
+            return Err(Error::Unsupported("volumeMode Block of this kind of persistent volume").into());
+        }
+        if let Some(source) = &spec.host_path {
+            let path = self.set_up_host_path(pod_volume.pod, source).await?;
+            return Ok(apply_host_path_options(pod_volume, path, bound).await?);
+        }
+        if let Some(source) = &spec.nfs {
+            let pod_volume = pod_volume.with_read_only(source.read_only);
+            return Ok(mount_nfs(pod_volume, source, bound.mount_options()).await?);
+        }
+        Err(Error::Unsupported("this kind of persistent volume").into())
     }
 
     /// Sets up a `local` PersistentVolume, which is a directory or a block device on the node.
@@ -204,24 +210,25 @@ impl VolumeManager {
 
         let is_device =
             blocking::metadata(&path).await.is_ok_and(|found| found.file_type().is_block_device());
-        let setup = match (is_device, bound.is_block()) {
-            (true, true) => pod_volume.setup_at(path.clone()),
-            (true, false) => {
-                self.mount_device(pod_volume, &path, source.fs_type.as_deref().unwrap_or_default(), bound)
-                    .await?
-            }
-            (false, true) => {
-                return Err(MountError::Map(format!(
-                    "MapPodDevice failed for volume {:?} : path {:?} is not a block device",
-                    bound.name, source.path
-                )));
-            }
-            (false, false) => {
-                self.track_local_dir(&pod_volume, &path, bound).await?;
-                mount_local_dir(pod_volume, path.clone(), bound.mount_options()).await?
-            }
-        };
-        Ok(self.expand_local(bound, is_device.then_some(&path), setup).await)
+        if is_device {
+            let setup = if bound.is_block() {
+                pod_volume.setup_at(path.clone())
+            } else {
+                let fs_type = source.fs_type.as_deref().unwrap_or_default();
+                self.mount_device(pod_volume, &path, fs_type, bound).await?
+            };
+            return Ok(self.expand_local(bound, Some(path.as_path()), setup).await);
+        }
+
+        if bound.is_block() {
+            return Err(MountError::Map(format!(
+                "MapPodDevice failed for volume {:?} : path {:?} is not a block device",
+                bound.name, source.path
+            )));
+        }
+        self.track_local_dir(&pod_volume, &path, bound).await?;
+        let setup = mount_local_dir(pod_volume, path, bound.mount_options()).await?;
+        Ok(self.expand_local(bound, None, setup).await)
     }
 
     /// Makes a directory known to the eviction manager. Fails for a new pod that would go on filling the disk.
@@ -307,15 +314,19 @@ async fn apply_host_path_options(
         )));
     }
 
-    // A pod that started with write access has no marker, and keeps that access.
-    let marker = pod_volume.dirs.root().join("read-only-volumes").join(pod_volume.name);
-    let is_marked = move || {
-        if is_new {
-            make_private(&marker).map_err(io("create", &marker))?;
-        }
-        Ok(marker.exists())
+    let read_only = if access.last() == Some(&"ro") {
+        // A pod that started with write access has no marker, and keeps that access.
+        let marker = pod_volume.dirs.root().join("read-only-volumes").join(pod_volume.name);
+        blocking(move || {
+            if is_new {
+                make_private(&marker).map_err(io("create", &marker))?;
+            }
+            Ok(marker.exists())
+        })
+        .await?
+    } else {
+        false
     };
-    let read_only = access.last() == Some(&"ro") && blocking(is_marked).await?;
 
     let mut setup = pod_volume.with_read_only(Some(read_only)).setup_at(path);
     if is_new && !ignored.is_empty() {
@@ -351,7 +362,7 @@ async fn mount_local_dir(
         }
     };
     if !options.is_empty() {
-        filesystem::mount(path.as_os_str(), &target, "none", &with_option(options, "bind", true)).await?;
+        filesystem::mount(path.as_os_str(), &target, "none", &with_option(options, "bind")).await?;
     }
     Ok(pod_volume.setup_at(target).relabelled())
 }
@@ -367,8 +378,9 @@ async fn mount_nfs(
         Ok(_) => format!("[{server}]:{path}"),
         Err(_) => format!("{server}:{path}"),
     };
+    let options = if pod_volume.read_only { with_option(options, "ro") } else { options.to_vec() };
+
     let target = pod_volume.dir("nfs");
-    filesystem::mount(export.as_ref(), &target, "nfs", &with_option(options, "ro", pod_volume.read_only))
-        .await?;
+    filesystem::mount(export.as_ref(), &target, "nfs", &options).await?;
     Ok(pod_volume.setup_at(target))
 }

@@ -3,19 +3,19 @@
 use std::path::{Path, PathBuf};
 
 use k8s_openapi::api::core::v1::{
-    Node, PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, Pod, Volume,
+    EnvVar, Node, PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, Pod, Volume, VolumeDevice,
+    VolumeMount,
 };
 use kube::{Api, Client, ResourceExt};
 use serde::{Deserialize, Serialize};
 
-use super::MountError;
-use super::{PodDirs, manager::io, vol_data::sha256_hex};
+use super::{MountError, PodDirs, manager::io, vol_data::sha256_hex};
 use crate::{
     Error, Result,
     host::blocking::blocking,
     pod::{
         node_affinity::matches_term,
-        spec::{pod_ref, spec_of},
+        spec::{pod_ref, regular_containers},
     },
     seam::PodRef,
 };
@@ -64,11 +64,12 @@ impl BoundClaim {
         let path = Self::record_path(dirs, &self.claim.name_any());
         let text = serde_json::to_vec(&self).map_err(|error| Error::Invalid(error.to_string()))?;
 
-        blocking(move || match path.exists() {
-            true => Ok(false),
-            false => kube_shared_base::file::replace(&path, 0o600, &text)
-                .map(|()| true)
-                .map_err(io("write", &path)),
+        blocking(move || {
+            if path.exists() {
+                return Ok(false);
+            }
+            kube_shared_base::file::replace(&path, 0o600, &text).map_err(io("write", &path))?;
+            Ok(true)
         })
         .await
     }
@@ -95,12 +96,12 @@ impl BoundClaim {
         let required = self.spec.node_affinity.as_ref().and_then(|affinity| affinity.required.as_ref());
         let Some(required) = required else { return Ok(()) };
         let object = Api::<Node>::all(client.clone()).get(node).await?;
-        match required.node_selector_terms.iter().any(|term| matches_term(term, node, object.labels())) {
-            true => Ok(()),
-            false => Err(MountError::Mount(format!(
+        if !required.node_selector_terms.iter().any(|term| matches_term(term, node, object.labels())) {
+            return Err(MountError::Mount(format!(
                 "NodeAffinity check failed for volume {name:?} : no matching NodeSelectorTerms"
-            ))),
+            )));
         }
+        Ok(())
     }
 
     /// Whether the built-in provisioner, rather than a user, has chosen the PV's `path`.
@@ -122,26 +123,20 @@ impl BoundClaim {
 
     /// Fails if a container lists a raw block volume in `volumeMounts`, or a filesystem volume in `volumeDevices`.
     pub(super) fn check_mode(&self, pod: &Pod, volume: &str) -> Result<()> {
-        let spec = spec_of(pod);
-        let mut containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
-        let (is_misused, mode, field) = match self.is_block() {
-            true => (
-                containers.any(|c| c.volume_mounts.iter().flatten().any(|m| m.name == volume)),
-                "Block",
-                "volumeMounts",
-            ),
-            false => (
-                containers.any(|c| c.volume_devices.iter().flatten().any(|d| d.name == volume)),
-                "Filesystem",
-                "volumeDevices",
-            ),
-        };
-        match is_misused {
-            true => Err(Error::Invalid(format!(
-                "volume {volume} has volumeMode {mode}, but is specified in {field}"
-            ))),
-            false => Ok(()),
+        let is_block = self.is_block();
+        for container in regular_containers(pod) {
+            if is_block && container.volume_mounts.iter().flatten().any(|mount| mount.name == volume) {
+                return Err(Error::Invalid(format!(
+                    "volume {volume} has volumeMode Block, but is specified in volumeMounts"
+                )));
+            }
+            if !is_block && container.volume_devices.iter().flatten().any(|device| device.name == volume) {
+                return Err(Error::Invalid(format!(
+                    "volume {volume} has volumeMode Filesystem, but is specified in volumeDevices"
+                )));
+            }
         }
+        Ok(())
     }
 }
 
@@ -156,41 +151,65 @@ pub(crate) fn claim_name(pod: &Pod, volume: &Volume) -> Option<(String, bool)> {
 
 /// Returns whether a container of the pod can write to the PVC `claim`.
 pub(crate) fn writes_to_claim(pod: &Pod, claim: &str) -> bool {
-    let spec = spec_of(pod);
-    let regular =
-        spec.containers.iter().chain(spec.init_containers.iter().flatten()).map(|it| &it.volume_mounts);
-    let ephemeral = spec.ephemeral_containers.iter().flatten().map(|it| &it.volume_mounts);
-    let writable = regular.chain(ephemeral).flatten().flatten().filter(|mount| mount.read_only != Some(true));
-
-    spec.volumes.iter().flatten().any(|volume| {
+    declared_volumes(pod).any(|volume| {
         claim_name(pod, volume).is_some_and(|(name, read_only)| name == claim && !read_only)
-            && writable.clone().any(|mount| mount.name == volume.name)
+            && container_references(pod).any(|references| references.writes_to(&volume.name))
     })
 }
 
 /// Returns the name of the PV that a pod has mounted for a PVC, if that is recorded.
 pub(crate) async fn mounted_volume(dirs: &PodDirs, claim: &str) -> Option<String> {
-    Some(BoundClaim::mounted(dirs, claim).await.ok()??.name)
+    match BoundClaim::mounted(dirs, claim).await {
+        Ok(Some(bound)) => Some(bound.name),
+        Ok(None) | Err(_) => None,
+    }
+}
+
+/// Returns all volumes in the pod's spec.
+pub(super) fn declared_volumes(pod: &Pod) -> impl Iterator<Item = &Volume> {
+    pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten())
 }
 
 /// Returns the volumes that a container mounts or maps. The others are not set up.
 pub(crate) fn used_volumes(pod: &Pod) -> impl Iterator<Item = &Volume> {
-    pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()).filter(|volume| !is_unused(pod, volume))
+    declared_volumes(pod)
+        .filter(|volume| container_references(pod).any(|references| references.contains(&volume.name)))
 }
 
-pub(super) fn is_unused(pod: &Pod, volume: &Volume) -> bool {
-    let spec = spec_of(pod);
-    let regular = spec.containers.iter().chain(spec.init_containers.iter().flatten());
-    let ephemeral =
-        spec.ephemeral_containers.iter().flatten().map(|it| (&it.volume_mounts, &it.volume_devices, &it.env));
-    let mut all = regular.map(|it| (&it.volume_mounts, &it.volume_devices, &it.env)).chain(ephemeral);
-    !all.any(|(mounts, devices, env)| {
+/// The fields through which a regular or an ephemeral container can refer to a volume.
+struct VolumeReferences<'a> {
+    mounts: &'a [VolumeMount],
+    devices: &'a [VolumeDevice],
+    env: &'a [EnvVar],
+}
+
+impl VolumeReferences<'_> {
+    fn contains(&self, volume: &str) -> bool {
         let mut env_files =
-            env.iter().flatten().filter_map(|it| it.value_from.as_ref()?.file_key_ref.as_ref());
-        mounts.iter().flatten().any(|it| it.name == volume.name)
-            || env_files.any(|it| it.volume_name == volume.name)
-            || devices.iter().flatten().any(|it| it.name == volume.name)
-    })
+            self.env.iter().filter_map(|variable| variable.value_from.as_ref()?.file_key_ref.as_ref());
+        self.mounts.iter().any(|mount| mount.name == volume)
+            || env_files.any(|file| file.volume_name == volume)
+            || self.devices.iter().any(|device| device.name == volume)
+    }
+
+    fn writes_to(&self, volume: &str) -> bool {
+        self.mounts.iter().any(|mount| mount.name == volume && mount.read_only != Some(true))
+    }
+}
+
+fn container_references(pod: &Pod) -> impl Iterator<Item = VolumeReferences<'_>> {
+    let regular = regular_containers(pod).map(|container| VolumeReferences {
+        mounts: container.volume_mounts.as_deref().unwrap_or_default(),
+        devices: container.volume_devices.as_deref().unwrap_or_default(),
+        env: container.env.as_deref().unwrap_or_default(),
+    });
+    let ephemeral_containers = pod.spec.iter().flat_map(|spec| spec.ephemeral_containers.iter().flatten());
+    let ephemeral = ephemeral_containers.map(|container| VolumeReferences {
+        mounts: container.volume_mounts.as_deref().unwrap_or_default(),
+        devices: container.volume_devices.as_deref().unwrap_or_default(),
+        env: container.env.as_deref().unwrap_or_default(),
+    });
+    regular.chain(ephemeral)
 }
 
 /// Fetches a PVC in the pod's namespace and its bound PV. If `is_ephemeral`, the PVC must be controlled by the pod.
@@ -209,21 +228,28 @@ pub(super) async fn get_bound_claim(
             format!("PVC {namespace}/{name} was not created for pod {namespace}/{pod} (pod is not owner)");
         return Err(Error::Failed(text));
     }
+
     let is_bound = claim.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Bound"));
-    let bound = claim.spec.as_ref().and_then(|spec| spec.volume_name.clone()).filter(|_| is_bound);
-    let name = bound.ok_or_else(|| Error::Failed(format!("PVC {namespace}/{name} is not bound")))?;
+    let name = match claim.spec.as_ref().and_then(|spec| spec.volume_name.clone()) {
+        Some(volume_name) if is_bound => volume_name,
+        _ => return Err(Error::Failed(format!("PVC {namespace}/{name} is not bound"))),
+    };
+
     let volume: PersistentVolume = Api::all(client.clone()).get(&name).await?;
     // `volumeName` is free text that goes into the URL unescaped, and then names a directory on the node.
     if volume.metadata.name.as_ref() != Some(&name) {
         return Err(Error::Invalid(format!("volumeName {name:?} is not the name of a PersistentVolume")));
     }
+
     let gid = volume.annotations().get("pv.beta.kubernetes.io/gid").and_then(|gid| gid.parse().ok());
     let options = volume.annotations().get(MOUNT_OPTIONS_ANNOTATION).cloned();
     let provisioner = volume.annotations().get(PROVISIONED_BY_ANNOTATION).cloned().unwrap_or_default();
     let mut spec = volume.spec.unwrap_or_default();
-    if let Some(options) = options.filter(|_| spec.csi.is_none()) {
+    if spec.csi.is_none()
+        && let Some(options) = options
+    {
         spec.mount_options =
-            Some(options.split(',').filter(|it| !it.is_empty()).map(str::to_owned).collect());
+            Some(options.split(',').filter(|option| !option.is_empty()).map(str::to_owned).collect());
     }
 
     Ok(BoundClaim { claim, name, spec, gid, provisioner: Some(provisioner) })

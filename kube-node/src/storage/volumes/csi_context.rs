@@ -45,31 +45,38 @@ impl VolumeManager {
             }
             found => found?,
         };
-        match attachment
-            .status
-            .filter(|status| status.attached && attachment.metadata.deletion_timestamp.is_none())
-        {
-            Some(status) => Ok(status.attachment_metadata.unwrap_or_default()),
-            None => {
-                Err(Error::Failed(format!("VolumeAttachment {name} is not attached, or is being deleted")))
+
+        let is_deleted = attachment.metadata.deletion_timestamp.is_some();
+        match attachment.status {
+            Some(status) if status.attached && !is_deleted => {
+                Ok(status.attachment_metadata.unwrap_or_default())
             }
+            _ => Err(Error::Failed(format!("VolumeAttachment {name} is not attached, or is being deleted"))),
         }
     }
 
     /// Checks whether a VolumeAttachment has failed because the node is full, if the driver's limit is mutable.
     /// If so, updates the limit and returns the error that fails the pod.
     async fn check_volume_limit(&self, csi_volume: &CsiPodVolume<'_>, attachment: &str) -> Option<Error> {
-        let limit =
-            volume_limit::update_period(&csi_volume.policy.0).and(csi_volume.driver.limit.as_ref())?;
+        let is_mutable = volume_limit::update_period(&csi_volume.policy.0).is_some();
+        if !is_mutable {
+            return None;
+        }
+        let limit = csi_volume.driver.limit.as_ref()?;
+
+        // If the VolumeAttachment cannot be read, the caller reports its own error.
         let attachment = Api::<VolumeAttachment>::all(self.client.clone()).get(attachment).await.ok()?;
         let error = volume_limit::exhaustion_error(&attachment)?;
         limit.update_now().await;
         Some(error)
     }
 
+    /// Fetches the Secret that a volume names for a CSI call, if it names one.
     pub(super) async fn secrets(&self, reference: Option<&SecretReference>) -> Result<Secrets> {
-        let Some(SecretReference { name, namespace }) = reference else { return Ok(Secrets::default()) };
-        let [namespace, name] = [namespace, name].map(|part| part.as_deref().unwrap_or_default());
+        let Some(reference) = reference else { return Ok(Secrets::default()) };
+        let namespace = reference.namespace.as_deref().unwrap_or_default();
+        let name = reference.name.as_deref().unwrap_or_default();
+
         let secret = Api::<Secret>::namespaced(self.client.clone(), namespace).get(name).await;
         let secret = secret.map_err(|error| {
             Error::Failed(format!("failed to get secret {namespace}/{name}: {}", Error::from(error)))
@@ -96,26 +103,23 @@ impl VolumeManager {
             ];
             request.volume.attributes.extend(info.map(|(key, value)| (format!("{PREFIX}/{key}"), value)));
         }
+
         let mut tokens = BTreeMap::new();
         for token_request in spec.token_requests.iter().flatten() {
-            let token = self
-                .sources
-                .tokens
-                .token(pod, &token_request.audience, token_request.expiration_seconds)
-                .await?;
-            tokens.insert(
-                &token_request.audience,
-                json!({"token": token.text, "expirationTimestamp": token.expires}),
-            );
+            let audience = &token_request.audience;
+            let token = self.sources.tokens.token(pod, audience, token_request.expiration_seconds).await?;
+            tokens.insert(audience, json!({"token": token.text, "expirationTimestamp": token.expires}));
         }
-        let destination = match spec.service_account_token_in_secrets {
-            Some(true) => &mut request.options.secrets.0,
-            _ => &mut request.volume.attributes,
+        if tokens.is_empty() {
+            return Ok(());
+        }
+
+        let destination = if spec.service_account_token_in_secrets == Some(true) {
+            &mut request.options.secrets.0
+        } else {
+            &mut request.volume.attributes
         };
-        destination.extend(
-            (!tokens.is_empty())
-                .then(|| (format!("{PREFIX}/serviceAccount.tokens"), json!(tokens).to_string())),
-        );
+        destination.insert(format!("{PREFIX}/serviceAccount.tokens"), json!(tokens).to_string());
         Ok(())
     }
 }

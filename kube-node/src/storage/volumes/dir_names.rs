@@ -7,12 +7,12 @@
 //! A pod with the current layout has a `volume-names` directory, in which a symlink per volume records the name of
 //! the volume's directory. Teardown needs neither name, since it goes by what is on disk.
 
-use std::{ffi::OsStr, fs, io, os::unix::fs::symlink};
+use std::{ffi::OsStr, io, os::unix::fs::symlink};
 
 use k8s_openapi::api::core::v1::{Pod, Volume};
 
-use super::{PodDirs, claim_name, host::LOCAL_PLUGIN};
-use crate::host::files::make_private;
+use super::{PodDirs, claim::declared_volumes, claim_name, host::LOCAL_PLUGIN};
+use crate::host::files::{make_private, readable_entries};
 
 /// The volume plugins that have directories for PersistentVolumes.
 const PV_PLUGINS: [&str; 3] = ["csi", "nfs", LOCAL_PLUGIN];
@@ -44,17 +44,25 @@ pub(super) fn record(pod_dirs: &PodDirs, volume: &str, name: &str) -> io::Result
 /// Returns the directory name for a pod's `volume` that is bound to the PV `pv`. If an inline volume has the PV's
 /// name, or an earlier volume has the same PVC, it is `_VOLUME`, which no volume or PV can be named.
 pub(super) fn for_claim(pod: &Pod, volume: &Volume, pv: &str) -> String {
-    let volumes = || pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
-    let claim = |volume: &Volume| claim_name(pod, volume).map(|(name, _)| name);
-    let is_taken = volumes().any(|other| other.name == pv && (other.csi.is_some() || other.nfs.is_some()))
-        || volumes().take_while(|other| other.name != volume.name).any(|other| claim(other) == claim(volume));
-    if is_taken { format!("_{}", volume.name) } else { pv.to_owned() }
+    let is_inline_name =
+        declared_volumes(pod).any(|other| other.name == pv && (other.csi.is_some() || other.nfs.is_some()));
+
+    let claim = claim_name(pod, volume).map(|(name, _)| name);
+    let repeats_claim = declared_volumes(pod)
+        .take_while(|other| other.name != volume.name)
+        .any(|earlier| claim_name(pod, earlier).map(|(name, _)| name) == claim);
+
+    if is_inline_name || repeats_claim { format!("_{}", volume.name) } else { pv.to_owned() }
 }
 
 /// Returns the name in the pod of the volume in a CSI or `local` directory. Does blocking I/O.
 pub(super) fn volume_name(pod_dirs: &PodDirs, dir_name: &OsStr) -> String {
-    let mut records = fs::read_dir(pod_dirs.volume_names()).into_iter().flatten().flatten();
-    let record =
-        records.find(|record| record.path().read_link().is_ok_and(|name| name.as_os_str() == dir_name));
-    record.map_or_else(|| dir_name.to_owned(), |record| record.file_name()).to_string_lossy().into_owned()
+    for record in readable_entries(&pod_dirs.volume_names()) {
+        if record.path().read_link().is_ok_and(|name| name.as_os_str() == dir_name) {
+            return record.file_name().to_string_lossy().into_owned();
+        }
+    }
+
+    // Without a record, the directory is named after the volume.
+    dir_name.to_string_lossy().into_owned()
 }

@@ -14,7 +14,7 @@ use super::manager::io as during;
 use crate::{
     Result,
     config::{Config, PodFilesMode},
-    host::blocking::blocking,
+    host::{blocking::blocking, files::readable_entries},
 };
 
 /// The entries of a root directory that nothing but a kubelet uses.
@@ -53,9 +53,8 @@ impl PodDirs {
 
     /// Returns the directories of all other pods on this node.
     pub(super) fn others(&self) -> impl Iterator<Item = Self> {
-        let pods = self.root.parent().and_then(|pods| std::fs::read_dir(pods).ok());
-        let all = pods.into_iter().flatten().flatten().map(|entry| Self { root: entry.path() });
-        all.filter(move |dirs| dirs != self)
+        let pods = self.root.parent().unwrap_or(&self.root);
+        readable_entries(pods).map(|entry| Self { root: entry.path() }).filter(move |dirs| dirs != self)
     }
 
     pub(crate) fn volumes(&self) -> PathBuf {
@@ -114,17 +113,27 @@ pub(crate) async fn keep_private(config: &Config) {
 pub(super) fn restrict_root_dir(root: &Path) -> Result<()> {
     std::fs::create_dir_all(root).map_err(during("create", root))?;
     let is_dedicated = holds_only(root, |name| ROOT_ENTRIES.contains(&name));
-    let subdirs = ["pods", "plugins/kubernetes.io"].map(|name| root.join(name));
 
-    for path in subdirs.into_iter().chain(is_dedicated.then(|| root.to_owned())) {
-        let meta = match std::fs::metadata(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            meta => meta.map_err(during("look at", &path))?,
-        };
-        let is_sticky = meta.mode() & 0o1000 != 0;
-        if !is_sticky && meta.mode() & 0o077 != 0 {
-            std::fs::set_permissions(&path, Permissions::from_mode(0o700)).map_err(during("close", &path))?;
-        }
+    restrict_dir(&root.join("pods"))?;
+    restrict_dir(&root.join("plugins/kubernetes.io"))?;
+    if is_dedicated {
+        restrict_dir(root)?;
+    }
+    Ok(())
+}
+
+/// Restricts a directory to its owner, unless it is missing or sticky.
+fn restrict_dir(path: &Path) -> Result<()> {
+    let mode = match std::fs::metadata(path) {
+        Ok(meta) => meta.mode(),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        Err(error) => return Err(during("look at", path)(error)),
+    };
+
+    let is_sticky = mode & 0o1000 != 0;
+    let is_open_to_others = mode & 0o077 != 0;
+    if is_open_to_others && !is_sticky {
+        std::fs::set_permissions(path, Permissions::from_mode(0o700)).map_err(during("close", path))?;
     }
     Ok(())
 }

@@ -39,9 +39,8 @@ pub(super) struct CsiVolumeManager {
     /// Per-volume locks, so that a volume is not unstaged while a pod starts using it.
     locks: KeyedLocks<CsiVolumeData>,
     pod_removed: Notify,
-    /// The publish requests of this kubelet process, without secrets, by target path, each with the volume's
-    /// size at that path.
-    published: Mutex<HashMap<PathBuf, (PublishVolume, Option<u64>)>>,
+    /// The volumes that this kubelet process has published, by target path.
+    published: Mutex<HashMap<PathBuf, PublishedVolume>>,
     /// The staging paths that further pods can use without another `NodeStageVolume`, each with the driver
     /// instance that staged it. A restarted driver may have lost its mounts.
     staging_paths: Mutex<HashMap<PathBuf, Weak<dyn StoragePlugin>>>,
@@ -50,6 +49,13 @@ pub(super) struct CsiVolumeManager {
     pub(super) expand_backoff: CallBackoff<ExpandVolume>,
     /// For `NodeUnpublishVolume` and `NodeUnstageVolume`, whose paths never coincide.
     teardown_backoff: CallBackoff<VolumeRef>,
+}
+
+struct PublishedVolume {
+    /// The publish request, without secrets.
+    request: PublishVolume,
+    /// The volume's size at the target path, once it is known.
+    bytes: Option<u64>,
 }
 
 impl CsiVolumeManager {
@@ -69,17 +75,20 @@ impl CsiVolumeManager {
     }
 
     pub(super) fn published(&self, target: &Path) -> Option<PublishVolume> {
-        self.published.lock().get(target).map(|(request, _)| request.clone())
+        self.published.lock().get(target).map(|volume| volume.request.clone())
     }
 
     pub(super) fn record_published(&self, request: PublishVolume) {
-        self.published.lock().insert(request.target_path.clone(), (request, None));
+        self.published.lock().insert(request.target_path.clone(), PublishedVolume { request, bytes: None });
     }
 
     /// Returns the size that the CSI volume published at `target` was last expanded to. If none is recorded
     /// yet, records and returns `current`.
     pub(super) fn size(&self, target: &Path, current: u64) -> u64 {
-        self.published.lock().get_mut(target).map_or(current, |(_, size)| *size.get_or_insert(current))
+        match self.published.lock().get_mut(target) {
+            Some(volume) => *volume.bytes.get_or_insert(current),
+            None => current,
+        }
     }
 
     /// Records that a pod uses a volume. From then on the volume is in the Node's `volumesInUse` and is not
@@ -96,20 +105,20 @@ impl CsiVolumeManager {
         let root = self.root.clone();
         let volume_dir = target.parent().unwrap_or(target).to_owned();
         let reserved = blocking(move || {
-            let is_other = |(dir, used): &(PathBuf, CsiVolumeData)| {
-                *used == vol_data && dir.parent() != volume_dir.parent()
-            };
-            if is_exclusive && vol_data::in_pods(&root)?.iter().any(is_other) {
+            if is_exclusive && is_used_by_other_pod(&root, &vol_data, &volume_dir)? {
                 return Err(read_write_once_pod::in_use_error());
             }
-            let label = selinux_label.map(|label| settle_label(&root, &vol_data, &volume_dir, label));
-            let label = label.transpose()?.unwrap_or(Ok(String::new()));
+
+            let label = match selinux_label {
+                Some(label) => settle_label(&root, &vol_data, &volume_dir, label)?,
+                None => Ok(String::new()),
+            };
             if let Ok(label) = &label {
                 vol_data.write_for_pod(&volume_dir, label)?;
             }
             Ok(label)
-        });
-        let reserved = reserved.await;
+        })
+        .await;
 
         // The volume may only be staged with another label because it has not been unstaged yet.
         if !matches!(reserved, Ok(Ok(_))) {
@@ -142,16 +151,20 @@ impl CsiVolumeManager {
         let is_first = blocking(move || {
             let is_first = !new.path().exists();
             new.vol_data.write(&new.dir, &selinux_label)?;
-            make_private(&new.path()).map_err(io("create", &new.path())).map(|()| is_first)
-        });
-        let is_first = is_first.await?;
+            make_private(&new.path()).map_err(io("create", &new.path()))?;
+            Ok(is_first)
+        })
+        .await?;
+
         let result = driver.plugin.stage(request).await;
         self.stage_backoff.record(driver, target, request, &result);
         if result.is_ok() && driver.socket.is_some() {
             self.staging_paths.lock().insert(request.staging_path.clone(), instance);
         }
+
         if is_first && had_no_effect(driver, &result) {
-            let _unless_mounted = blocking(move || remove_staging_dir(&staged)).await;
+            // This fails if something is mounted after all. The record then stays, so that the volume is unstaged.
+            let _ = blocking(move || remove_staging_dir(&staged)).await;
         }
         result
     }
@@ -160,16 +173,12 @@ impl CsiVolumeManager {
         let target = &request.target_path;
         self.publish_backoff.check(driver, target, request)?;
 
-        let set_published = |state| {
-            let dir = target.parent().unwrap_or(target).to_owned();
-            blocking(move || vol_data::set_published(&dir, state))
-        };
-        let is_first = set_published(Published::Possibly).await?;
+        let is_first = set_published(target, Published::Possibly).await?;
         let result = driver.plugin.publish(request).await;
         self.publish_backoff.record(driver, target, request, &result);
 
         if is_first && had_no_effect(driver, &result) {
-            set_published(Published::Never).await?;
+            set_published(target, Published::Never).await?;
         }
         result
     }
@@ -185,7 +194,9 @@ impl CsiVolumeManager {
         self.expand_backoff.record(driver, &request.path, request, &result);
         result?;
 
-        self.published.lock().entry(request.path.clone()).and_modify(|(_, size)| *size = Some(request.bytes));
+        if let Some(volume) = self.published.lock().get_mut(&request.path) {
+            volume.bytes = Some(request.bytes);
+        }
         Ok(())
     }
 
@@ -220,13 +231,8 @@ impl CsiVolumeManager {
             self.plugins.get(&vol_data.driver_name).is_ok_and(|driver| driver.socket.is_none());
         let may_leave_files = is_in_process || vol_data.is_inline();
         let volume = VolumeRef { id: vol_data.volume_handle, ..VolumeRef::default() };
-        let call = async {
-            let driver = self.plugins.get(&vol_data.driver_name)?;
-            self.teardown_backoff
-                .call(&driver, &target, &volume, || driver.plugin.unpublish(&volume, &target))
-                .await
-        };
-        let result = call.await;
+        let result = self.call_unpublish(&vol_data.driver_name, &volume, &target).await;
+
         // A driver that refused to publish a volume may also refuse to unpublish it, which must not keep the pod.
         let record_dir = dir.clone();
         if blocking(move || Ok(vol_data::publish_state(&record_dir))).await? != Published::Never {
@@ -240,18 +246,28 @@ impl CsiVolumeManager {
         }
 
         // Release the volume now, so that it can be detached even if another of the pod's volumes is stuck.
-        let release = move || remove_mount_point(&target).and_then(|()| CsiVolumeData::remove(&dir));
-        if blocking(release).await.is_ok() {
+        // A failure is left to the removal of the pod's directory, which repeats the attempt.
+        let released = blocking(move || {
+            remove_mount_point(&target)?;
+            CsiVolumeData::remove(&dir)
+        })
+        .await;
+        if released.is_ok() {
             self.trigger_unstage();
         }
         Ok(())
+    }
+
+    async fn call_unpublish(&self, driver_name: &str, volume: &VolumeRef, target: &Path) -> Result<()> {
+        let driver = self.plugins.get(driver_name)?;
+        self.teardown_backoff.call(&driver, target, volume, || driver.plugin.unpublish(volume, target)).await
     }
 
     fn forget_published(&self, target: &Path, vol_data: &CsiVolumeData) {
         let staging_path = vol_data::staging_path(&self.root, vol_data);
         let mut published = self.published.lock();
         published.remove(target);
-        if !published.values().any(|(request, _)| request.staging_path == staging_path) {
+        if !published.values().any(|volume| volume.request.staging_path == staging_path) {
             self.staging_paths.lock().remove(&staging_path);
         }
     }
@@ -268,9 +284,14 @@ impl CsiVolumeManager {
         let mut calls = FuturesUnordered::new();
         let mut plugins = self.plugins.changes();
         loop {
-            let unused =
-                self.unused().await.into_iter().filter(|staged| busy.insert(staged.vol_data.clone()));
-            calls.extend(unused.map(|staged| self.try_unstage(staged)));
+            for staged in self.unused().await {
+                // The call of an earlier round may still be running.
+                let is_idle = busy.insert(staged.vol_data.clone());
+                if is_idle {
+                    calls.push(self.try_unstage(staged));
+                }
+            }
+
             let mut resync = std::pin::pin!(tokio::time::timeout(interval, self.pod_removed.notified()));
             loop {
                 tokio::select! {
@@ -307,7 +328,7 @@ impl CsiVolumeManager {
     async fn try_unstage(&self, staged: StagedVolume) -> CsiVolumeData {
         if let Err(error) = self.unstage(&staged).await {
             let CsiVolumeData { driver_name, volume_handle, .. } = &staged.vol_data;
-            tracing::warn!(driver_name, volume_handle, %error, "NodeUnstageVolume failed");
+            tracing::warn!(driver_name, volume_handle, %error, "NodeUnstageVolume failed, retrying later");
         }
         staged.vol_data
     }
@@ -342,6 +363,18 @@ impl CsiVolumeManager {
     }
 }
 
+/// Returns whether `volume` is recorded for a pod other than the one that `volume_dir` belongs to.
+fn is_used_by_other_pod(root: &Path, volume: &CsiVolumeData, volume_dir: &Path) -> Result<bool> {
+    let recorded = vol_data::in_pods(root)?;
+    Ok(recorded.iter().any(|(dir, used)| used == volume && dir.parent() != volume_dir.parent()))
+}
+
+/// Updates the record beside a target path, and returns whether that changed it.
+async fn set_published(target: &Path, state: Published) -> Result<bool> {
+    let dir = target.parent().unwrap_or(target).to_owned();
+    blocking(move || vol_data::set_published(&dir, state)).await
+}
+
 /// In CSI, a final error (unlike a timeout) means that nothing was staged or published.
 fn had_no_effect(driver: &StorageDriver, result: &Result<()>) -> bool {
     driver.socket.is_some()
@@ -359,9 +392,17 @@ fn settle_label(
     if let Some(recorded) = vol_data::selinux_label(volume_dir)? {
         return Ok(Ok(recorded));
     }
-    let users = vol_data::in_pods(root)?.into_iter().filter(|(_, used)| used == volume).map(|(dir, _)| dir);
-    for dir in users.chain(vol_data::staging_path(root, volume).parent().map(Path::to_owned)) {
-        if let Some(other) = vol_data::selinux_label(&dir)?.filter(|other| *other != label) {
+
+    let users = vol_data::in_pods(root)?.into_iter().filter(|(_, used)| used == volume);
+    let mut record_dirs: Vec<PathBuf> = users.map(|(dir, _)| dir).collect();
+    if let Some(staging_dir) = vol_data::staging_path(root, volume).parent() {
+        record_dirs.push(staging_dir.to_owned());
+    }
+
+    for dir in record_dirs {
+        if let Some(other) = vol_data::selinux_label(&dir)?
+            && other != label
+        {
             let volume = volume_dir.file_name().unwrap_or_default().display().to_string();
             return Ok(Err(LabelConflict { volume, used: other, requested: label }));
         }

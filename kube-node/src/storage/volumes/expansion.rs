@@ -1,8 +1,9 @@
 //! Node-side volume expansion, after the PV has grown: `NodeExpandVolume`, and `local` volumes.
 
-use std::path::Path;
+use std::{collections::BTreeMap, path::Path};
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Resource, ResourceExt};
 use serde_json::{Value, json};
@@ -46,8 +47,8 @@ impl VolumeManager {
         setup: &mut VolumeSetupResult,
     ) {
         let Some(bound) = csi_volume.bound else { return };
-        let capacity = bound.spec.capacity.as_ref().and_then(|all| all.get("storage"));
-        let Some(bytes) = capacity.and_then(|size| u64::try_from(quantity::value(size)).ok()) else { return };
+        let Some(capacity) = storage_bytes(bound.spec.capacity.as_ref()) else { return };
+        let Ok(bytes) = u64::try_from(capacity) else { return };
 
         // The first node to expand a shared volume marks the PVC as resized, but the other nodes must still
         // expand it.
@@ -76,15 +77,22 @@ impl VolumeManager {
             return setup;
         }
         if has_grown(bound) {
-            let grow = async {
-                let Some(device) = device.filter(|_| !bound.is_block()) else { return Ok(()) };
-                let _guard = self.device_locks.lock(&device.to_owned()).await;
-                filesystem::grow(device, &setup.volume.path).await
-            };
+            let grow = self.grow_filesystem(bound, device, &setup.volume.path);
             let result = self.expand_with_status(bound, grow).await;
             self.add_expansion_event(&mut setup, bound, result);
         }
         VolumeSetupResult { resync_at: Some(self.clock.now() + RESYNC_INTERVAL), ..setup }
+    }
+
+    /// Grows the filesystem of a `local` volume. A directory and a raw block volume have none of their own.
+    async fn grow_filesystem(&self, bound: &BoundClaim, device: Option<&Path>, mounted: &Path) -> Result<()> {
+        let Some(device) = device else { return Ok(()) };
+        if bound.is_block() {
+            return Ok(());
+        }
+
+        let _guard = self.device_locks.lock(&device.to_owned()).await;
+        filesystem::grow(device, mounted).await
     }
 
     fn add_expansion_event(&self, setup: &mut VolumeSetupResult, bound: &BoundClaim, result: Result<()>) {
@@ -110,15 +118,12 @@ impl VolumeManager {
         bytes: u64,
     ) -> Result<()> {
         let mut request = ExpandVolume::default();
-        PublishVolume {
-            volume: request.volume,
-            target_path: request.path,
-            staging_path: request.staging_path,
-            fs_type: request.fs_type,
-            mount_flags: request.mount_flags,
-            options: request.options,
-            ..
-        } = published.clone();
+        request.volume = published.volume.clone();
+        request.path = published.target_path.clone();
+        request.staging_path = published.staging_path.clone();
+        request.fs_type = published.fs_type.clone();
+        request.mount_flags = published.mount_flags.clone();
+        request.options = published.options.clone();
         request.options.secrets = self.secrets(csi_volume.source.node_expand_secret_ref.as_ref()).await?;
         request.bytes = bytes;
 
@@ -163,23 +168,26 @@ impl VolumeManager {
     }
 }
 
+fn storage_bytes(resources: Option<&BTreeMap<String, Quantity>>) -> Option<i64> {
+    resources?.get("storage").map(quantity::value)
+}
+
 /// Returns whether the PV is larger than the PVC's status says, and expanding it has not proved infeasible.
 fn has_grown(bound: &BoundClaim) -> bool {
     let Some(status) = &bound.claim.status else { return false };
-    let [reported, actual] =
-        [&status.capacity, &bound.spec.capacity].map(|all| all.as_ref()?.get("storage").map(quantity::value));
+    let Some(reported) = storage_bytes(status.capacity.as_ref()) else { return false };
+    let Some(actual) = storage_bytes(bound.spec.capacity.as_ref()) else { return false };
+
     let state = status.allocated_resource_statuses.as_ref().and_then(|all| all.get("storage"));
-    reported.is_some() && reported < actual && state.is_none_or(|state| state != "NodeResizeInfeasible")
+    reported < actual && state.is_none_or(|state| state != "NodeResizeInfeasible")
 }
 
 /// Returns whether the PVC is waiting for node expansion. Older resizers set only the condition.
 fn is_node_resize_pending(bound: &BoundClaim) -> bool {
     let Some(status) = &bound.claim.status else { return false };
-    let size = |resources: &Option<std::collections::BTreeMap<String, _>>| {
-        resources.as_ref().and_then(|all| all.get("storage")).map(quantity::value)
-    };
+
     // A PV smaller than the PVC's allocated size may be a stale read, so do not expand yet.
-    if size(&bound.spec.capacity) < size(&status.allocated_resources) {
+    if storage_bytes(bound.spec.capacity.as_ref()) < storage_bytes(status.allocated_resources.as_ref()) {
         return false;
     }
     match status.allocated_resource_statuses.as_ref().and_then(|all| all.get("storage")) {
@@ -196,29 +204,41 @@ fn is_node_resize_pending(bound: &BoundClaim) -> bool {
 /// the user has since requested less.
 fn is_infeasible(bound: &BoundClaim, error: &Error) -> bool {
     let requests = bound.claim.spec.as_ref().and_then(|spec| spec.resources.as_ref()?.requests.as_ref());
-    let [requested, attempted] =
-        [requests, bound.spec.capacity.as_ref()].map(|all| all?.get("storage").map(quantity::value));
+    let requested = storage_bytes(requests);
+    let attempted = storage_bytes(bound.spec.capacity.as_ref());
+
     // The capacity of a `local` PV is the administrator's choice, and usually exceeds the request.
     let has_requested_less = bound.spec.local.is_none() && requested < attempted;
-    matches!(error, Error::Invalid(_))
-        || (matches!(error, Error::Failed(_) | Error::Conflict(_)) && has_requested_less)
+    match error {
+        Error::Invalid(_) => true,
+        Error::Failed(_) | Error::Conflict(_) => has_requested_less,
+        _ => false,
+    }
 }
 
 /// Builds the PVC status patch for the result of an expansion attempt.
 fn claim_status_patch(bound: &BoundClaim, result: &Result<()>, now: &str) -> Value {
+    // A merge patch replaces the whole list, so it must repeat the conditions that stay.
     let conditions = bound.claim.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    let cleared = if result.is_ok() { &RESIZE_CONDITIONS[..] } else { &RESIZE_CONDITIONS[2..3] };
+    let cleared: &[&str] = if result.is_ok() { &RESIZE_CONDITIONS } else { &["NodeResizeError"] };
     let mut conditions: Vec<_> = conditions
         .filter(|condition| !cleared.contains(&condition.type_.as_str()))
         .map(|condition| json!(condition))
         .collect();
+
     let status = match result {
-        Ok(()) => {
-            json!({"capacity": bound.spec.capacity, "allocatedResourceStatuses": null, "conditions": conditions})
-        }
+        Ok(()) => json!({
+            "capacity": bound.spec.capacity,
+            "allocatedResourceStatuses": null,
+            "conditions": conditions,
+        }),
         Err(error) => {
-            let message = format!("failed to expand pvc with {error}");
-            conditions.push(json!({"type": "NodeResizeError", "status": "True", "message": message, "lastTransitionTime": now}));
+            conditions.push(json!({
+                "type": "NodeResizeError",
+                "status": "True",
+                "message": format!("failed to expand pvc with {error}"),
+                "lastTransitionTime": now,
+            }));
             let state =
                 if is_infeasible(bound, error) { "NodeResizeInfeasible" } else { "NodeResizeInProgress" };
             json!({"allocatedResourceStatuses": {"storage": state}, "conditions": conditions})

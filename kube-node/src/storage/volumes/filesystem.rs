@@ -30,10 +30,11 @@ async fn output(program: &str, args: &[&str], paths: &[&OsStr]) -> Result<Output
     path.push(":/usr/sbin:/sbin");
     let mut command = Command::new(program);
     command.args(args).args(paths).env("PATH", path).stdin(std::process::Stdio::null()).kill_on_drop(true);
-    match tokio::time::timeout(COMMAND_TIMEOUT, command.output())
-        .await
-        .map_err(|_| Error::Deadline(program.to_owned()))?
-    {
+
+    let Ok(result) = tokio::time::timeout(COMMAND_TIMEOUT, command.output()).await else {
+        return Err(Error::Deadline(program.to_owned()));
+    };
+    match result {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             Err(Error::Failed(format!("{program} is not installed on this node")))
         }
@@ -47,20 +48,18 @@ pub(super) async fn run(program: &str, args: &[&str], paths: &[&OsStr]) -> Resul
 }
 
 fn checked_stdout(program: &str, output: &Output) -> Result<String> {
-    let [out, err] =
-        [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text).trim().to_owned());
-    if output.status.success() {
-        Ok(out)
-    } else {
-        Err(Error::Failed(format!("{program} failed: {}: {}", output.status, err.replace('\n', "; "))))
+    if !output.status.success() {
+        let stderr = String::from_utf8_lossy(&output.stderr).trim().replace('\n', "; ");
+        return Err(Error::Failed(format!("{program} failed: {}: {stderr}", output.status)));
     }
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
 /// Returns whether `path` is a mount point, without accessing the mounted filesystem, which may hang.
 pub(super) async fn is_mounted(path: &Path) -> Result<bool> {
     let path = path.to_owned();
     blocking(move || {
-        let Some((parent, name)) = path.parent().zip(path.file_name()) else { return Ok(false) };
+        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return Ok(false) };
         match SafeDir::open(parent).and_then(|parent| parent.entry_state(name)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
             presence => Ok(presence.map_err(io("look at", &path))? == DirEntryState::Mounted),
@@ -139,7 +138,9 @@ async fn ensure_mounted_from(device: &Path, mounted: &Path) -> Result<()> {
     Err(Error::Conflict(format!("{} is not the device that the volume is mounted from", device.display())))
 }
 
-/// Returns the mount options, with `extra` appended if `enabled`.
-pub(super) fn with_option(options: &[String], extra: &str, enabled: bool) -> Vec<String> {
-    options.iter().cloned().chain(enabled.then(|| extra.to_owned())).collect()
+/// Returns the mount options, with `extra` appended.
+pub(super) fn with_option(options: &[String], extra: &str) -> Vec<String> {
+    let mut options = options.to_vec();
+    options.push(extra.to_owned());
+    options
 }

@@ -90,21 +90,23 @@ impl FsGroup {
 
     /// Applies the group and mode bits to one file. A symlink only gets the group, and its target is not touched.
     fn apply_to_file(self, fd: impl AsFd, mode_bits: u32) {
-        let result = fstat(&fd).map_err(io::Error::from).and_then(|stat| {
-            let access = FileModeAndOwner {
-                mode: mode(stat.st_mode) & 0o7777 | mode_bits,
-                owner: None,
-                group: Some(self.id),
-            };
-            match has_file_type(&stat, FileType::Symlink) {
-                true => access.apply_ownership(&fd),
-                false if stat.st_gid == self.id && mode(stat.st_mode) & mode_bits == mode_bits => Ok(()),
-                false => access.apply(&fd),
-            }
-        });
-        if let Err(error) = result {
-            tracing::warn!(group = self.id, %error, "failed to apply fsGroup");
+        if let Err(error) = self.try_apply_to_file(fd, mode_bits) {
+            tracing::warn!(group = self.id, %error, "failed to apply fsGroup to a file, skipping it");
         }
+    }
+
+    fn try_apply_to_file(self, fd: impl AsFd, mode_bits: u32) -> io::Result<()> {
+        let stat = fstat(&fd)?;
+        let old_mode = mode(stat.st_mode) & 0o7777;
+        let access = FileModeAndOwner { mode: old_mode | mode_bits, owner: None, group: Some(self.id) };
+
+        if has_file_type(&stat, FileType::Symlink) {
+            return access.apply_ownership(&fd);
+        }
+        if stat.st_gid == self.id && old_mode == access.mode {
+            return Ok(());
+        }
+        access.apply(&fd)
     }
 
     fn root_matches(self, root: &SafeDir) -> io::Result<bool> {

@@ -4,7 +4,7 @@ use std::{
     fs::{self, FileType},
     io::ErrorKind,
     os::fd::AsFd,
-    os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, symlink},
+    os::unix::fs::{DirBuilderExt, FileTypeExt, symlink},
     path::{Component, Path, PathBuf},
 };
 
@@ -13,23 +13,34 @@ use kube_node_host::safe_dir::SafeDir;
 use kube_node_host::sys::{self, Propagation};
 
 use super::{PodDirs, fs_group::FsGroup, manager::io};
-use crate::{Error, Result, host::files::make_private};
+use crate::{
+    Error, Result,
+    host::files::{is_same_file, make_private, make_private_parent, readable_entries},
+};
 
-/// The rule for a `hostPath` type: upstream's description of the expected file, a check of the file type, and
-/// for `…OrCreate` types a function that creates it.
-type HostPathTypeCheck = (&'static str, fn(&FileType) -> bool, Option<fn(&Path) -> std::io::Result<()>>);
+/// The plugin name in the directories of `local` volumes.
+pub(super) const LOCAL_PLUGIN: &str = "local-volume";
 
-fn host_path_rule(kind: &str) -> Option<HostPathTypeCheck> {
-    Some(match kind {
-        "DirectoryOrCreate" => ("a directory", FileType::is_dir, Some(create_dir)),
-        "Directory" => ("a directory", FileType::is_dir, None),
-        "FileOrCreate" => ("a file", FileType::is_file, Some(create_file)),
-        "File" => ("a file", FileType::is_file, None),
-        "Socket" => ("a socket file", FileType::is_socket, None),
-        "CharDevice" => ("a character device", FileType::is_char_device, None),
-        "BlockDevice" => ("a block device", FileType::is_block_device, None),
-        _ => return None,
-    })
+/// The file that a `hostPath` type asks for.
+struct ExpectedFile {
+    /// Upstream's words for it in an error.
+    description: &'static str,
+    has_type: fn(&FileType) -> bool,
+}
+
+impl ExpectedFile {
+    fn for_type(kind: &str) -> Option<Self> {
+        Some(match kind {
+            "Directory" | "DirectoryOrCreate" => {
+                Self { description: "a directory", has_type: FileType::is_dir }
+            }
+            "File" | "FileOrCreate" => Self { description: "a file", has_type: FileType::is_file },
+            "Socket" => Self { description: "a socket file", has_type: FileType::is_socket },
+            "CharDevice" => Self { description: "a character device", has_type: FileType::is_char_device },
+            "BlockDevice" => Self { description: "a block device", has_type: FileType::is_block_device },
+            _ => return None,
+        })
+    }
 }
 
 fn create_dir(path: &Path) -> std::io::Result<()> {
@@ -57,12 +68,14 @@ pub(super) fn host_path(source: &HostPathVolumeSource) -> Result<PathBuf> {
         }
         return Ok(path);
     }
-    let Some((description, has_type, create)) = host_path_rule(kind) else {
+
+    let Some(ExpectedFile { description, has_type }) = ExpectedFile::for_type(kind) else {
         return Err(Error::Invalid(format!("{kind} is an invalid volume type")));
     };
-    match (fs::metadata(&path), create) {
-        (Err(_), Some(create)) => create(&path).map_err(io("create", &path))?,
-        (Ok(meta), _) if has_type(&meta.file_type()) => {}
+    match fs::metadata(&path) {
+        Ok(meta) if has_type(&meta.file_type()) => {}
+        Err(_) if kind == "DirectoryOrCreate" => create_dir(&path).map_err(io("create", &path))?,
+        Err(_) if kind == "FileOrCreate" => create_file(&path).map_err(io("create", &path))?,
         _ => {
             return Err(Error::Failed(format!(
                 "hostPath type check failed: {} is not {description}",
@@ -100,26 +113,31 @@ pub(super) fn bind_local_dir(path: &Path, target: &Path) -> Result<()> {
     if !rustix::process::geteuid().is_root() || target.is_symlink() {
         return ensure_symlink(path, target);
     }
-    let bind = || -> std::io::Result<()> {
-        make_private(target)?;
-        if !is_same_dir(path, target) {
-            sys::bind(SafeDir::open(path)?.as_fd(), target)?;
-            // Otherwise unmounting below `target` would also unmount below `path`.
-            sys::propagate(target, Propagation::Private)?;
+
+    let Err(error) = bind_privately(path, target) else { return Ok(()) };
+    if error.kind() == ErrorKind::PermissionDenied {
+        // The symlink takes the place of the unused mount point.
+        let removed = fs::remove_dir(target);
+        if removed.is_ok() {
+            return ensure_symlink(path, target);
         }
-        Ok(())
-    };
-    match bind() {
-        Err(error) if error.kind() == ErrorKind::PermissionDenied && fs::remove_dir(target).is_ok() => {
-            ensure_symlink(path, target)
-        }
-        result => result.map_err(io("mount", path)),
     }
+    Err(io("mount", path)(error))
+}
+
+fn bind_privately(path: &Path, target: &Path) -> std::io::Result<()> {
+    make_private(target)?;
+    if !is_same_file(path, target) {
+        sys::bind(SafeDir::open(path)?.as_fd(), target)?;
+        // Otherwise unmounting below `target` would also unmount below `path`.
+        sys::propagate(target, Propagation::Private)?;
+    }
+    Ok(())
 }
 
 /// Records the use of a directory or device with a symlink in the pod's directory.
 pub(super) fn ensure_symlink(path: &Path, link: &Path) -> Result<()> {
-    link.parent().map_or(Ok(()), make_private).map_err(io("create", link))?;
+    make_private_parent(link).map_err(io("create", link))?;
     // The volume may have moved with the node's directories.
     if link.read_link().is_ok_and(|target| target != path) {
         fs::remove_file(link).map_err(io("remove", link))?;
@@ -130,16 +148,9 @@ pub(super) fn ensure_symlink(path: &Path, link: &Path) -> Result<()> {
     }
 }
 
-pub(super) const LOCAL_PLUGIN: &str = "local-volume";
-
 /// Returns whether another pod's directory has a mount of this volume, or a link to it.
 fn is_used_by_others(path: &Path, dirs: &PodDirs) -> bool {
-    let mut used =
-        dirs.others().flat_map(|pod| fs::read_dir(pod.volume(LOCAL_PLUGIN, ""))).flatten().flatten();
-    used.any(|entry| is_same_dir(path, &entry.path()))
-}
-
-fn is_same_dir(one: &Path, other: &Path) -> bool {
-    let identity = |path: &Path| fs::metadata(path).ok().map(|meta| (meta.dev(), meta.ino()));
-    identity(one).is_some_and(|one| Some(one) == identity(other))
+    dirs.others()
+        .flat_map(|pod| readable_entries(&pod.volume(LOCAL_PLUGIN, "")))
+        .any(|entry| is_same_file(path, &entry.path()))
 }

@@ -62,9 +62,9 @@ impl ProjectedVolumeKind {
 }
 
 fn has_files_on_disk(volume: &Path) -> bool {
-    let device = |path: &Path| path.symlink_metadata().ok().map(|meta| meta.dev());
-    let files = device(&volume.join("..data"));
-    files.is_some() && files == volume.parent().and_then(device)
+    let Ok(files) = volume.join("..data").symlink_metadata() else { return false };
+    let Some(parent) = volume.parent() else { return false };
+    parent.symlink_metadata().is_ok_and(|parent| parent.dev() == files.dev())
 }
 
 /// Writes the files of a volume. New files belong to `group`.
@@ -82,7 +82,10 @@ pub(super) fn write_files(
 /// Creates an emptyDir volume, which lasts as long as the pod.
 pub(super) fn empty_dir(path: &Path, medium: Option<&EmptyDirMedium>, group: Option<u32>) -> Result<()> {
     create_volume_dir(path, group)?;
-    medium.map_or(Ok(()), |medium| medium.mount(path, group))
+    if let Some(medium) = medium {
+        medium.mount(path, group)?;
+    }
+    Ok(())
 }
 
 /// Returns the medium of an emptyDir, or `None` for the node's disk.
@@ -134,8 +137,7 @@ pub(super) fn size_limit(source: &EmptyDirVolumeSource) -> Option<i64> {
 
 /// Returns the number of a pod's memory-backed emptyDirs without a `sizeLimit`, and at least 1.
 pub(super) fn unlimited_volumes(pod: &Pod) -> i64 {
-    let empty_dirs =
-        pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()).flat_map(|volume| &volume.empty_dir);
+    let empty_dirs = super::claim::declared_volumes(pod).filter_map(|volume| volume.empty_dir.as_ref());
     let unlimited =
         empty_dirs.filter(|dir| dir.medium.as_deref() == Some("Memory") && size_limit(dir).is_none());
     i64::try_from(unlimited.count().max(1)).unwrap_or(1)
@@ -151,19 +153,23 @@ pub(super) fn tmpfs_size(size_limit: Option<i64>, pod: &Pod, fields: &DownwardAp
 /// Creates a directory that any user in the pod can write to. It appears atomically with its mode and group,
 /// so an existing directory is left as containers have changed it.
 pub(super) fn create_volume_dir(path: &Path, group: Option<u32>) -> Result<()> {
-    let Some((parent, name)) = path.parent().zip(path.file_name()) else { return Ok(()) };
-    let create_atomically = || -> std::io::Result<()> {
-        make_private(parent)?;
-        let parent = SafeDir::open(parent)?;
-        if parent.entry_state(name)? != DirEntryState::Absent {
-            return Ok(());
-        }
-        // The temporary name starts with a dot, which no volume name can.
-        let temp_name = PathBuf::from(format!(".{}", name.display()));
-        parent.remove(temp_name.as_os_str())?;
-        let mode = if group.is_some() { 0o2777 } else { 0o777 };
-        parent.create_dir(&temp_name, FileModeAndOwner { mode, owner: None, group })?;
-        Ok(rustix::fs::renameat(&parent, &temp_name, &parent, name)?)
-    };
-    create_atomically().map_err(during("create", path))
+    create_dir_atomically(path, group).map_err(during("create", path))
+}
+
+fn create_dir_atomically(path: &Path, group: Option<u32>) -> std::io::Result<()> {
+    let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return Ok(()) };
+    make_private(parent)?;
+    let parent = SafeDir::open(parent)?;
+    if parent.entry_state(name)? != DirEntryState::Absent {
+        return Ok(());
+    }
+
+    // The temporary name starts with a dot, which no volume name can.
+    let temp_name = PathBuf::from(format!(".{}", name.display()));
+    parent.remove(temp_name.as_os_str())?;
+
+    // The setgid bit makes new files inherit the group.
+    let mode = if group.is_some() { 0o2777 } else { 0o777 };
+    parent.create_dir(&temp_name, FileModeAndOwner { mode, owner: None, group })?;
+    Ok(rustix::fs::renameat(&parent, &temp_name, &parent, name)?)
 }

@@ -8,15 +8,16 @@ use std::{
 };
 
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{HostPathVolumeSource, ObjectReference, Pod, Volume};
+use k8s_openapi::api::core::v1::{EmptyDirVolumeSource, HostPathVolumeSource, ObjectReference, Pod, Volume};
 use kube::Client;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
-use super::MountError;
 use super::{
-    AttachedVolumes, LocalVolumeTracker, LocalVolumes, PodDirs, StoragePlugins, dir_names, dirs,
+    AttachedVolumes, LocalVolumeTracker, LocalVolumes, MountError, PodDirs, StoragePlugins,
+    claim::{claim_name, declared_volumes},
+    dir_names, dirs,
     drivers::CsiVolumeManager,
     fs_group::FsGroup,
     host, local,
@@ -33,12 +34,7 @@ use crate::{
     Clock, Error, Result,
     config::{Config, PodFilesMode},
     host::{blocking::blocking, files::make_private, locks::KeyedLocks},
-    pod::{
-        downward_api::DownwardApiContext,
-        security::has_user_namespace,
-        spec::{pod_ref, spec_of},
-        uid::PodUid,
-    },
+    pod::{downward_api::DownwardApiContext, security::has_user_namespace, spec::pod_ref, uid::PodUid},
     seam::IdRange,
     state::{
         events::{KubeletEventRecorder, Level},
@@ -126,10 +122,17 @@ impl MountedVolumes {
     fn add(&mut self, name: &str, setup: VolumeSetupResult) {
         let kind = if setup.is_block { &mut self.devices } else { &mut self.volumes };
         kind.insert(name.to_owned(), setup.volume);
-        self.resync_at = self.resync_at.into_iter().chain(setup.resync_at).min();
         self.events.extend(setup.events);
         self.claim_events.extend(setup.claim_events);
-        self.gids.extend(setup.gid.map(i64::from));
+
+        if let Some(time) = setup.resync_at
+            && self.resync_at.is_none_or(|earliest| time < earliest)
+        {
+            self.resync_at = Some(time);
+        }
+        if let Some(gid) = setup.gid {
+            self.gids.push(gid.into());
+        }
     }
 }
 
@@ -159,6 +162,21 @@ pub(crate) struct VolumeManager {
     pub(super) events: Option<KubeletEventRecorder>,
 }
 
+/// Creates a pod's directory, and returns the host IDs of its user namespace, if it has one.
+async fn prepare_pod_dir(pod: &Pod, dirs: PodDirs) -> Result<Option<IdRange>> {
+    let has_users = has_user_namespace(pod);
+    let has_claims = declared_volumes(pod).any(|volume| claim_name(pod, volume).is_some());
+    blocking(move || {
+        make_private(dirs.root()).map_err(io("create", dirs.root()))?;
+        if has_claims {
+            dir_names::choose_layout(&dirs).map_err(io("create", &dirs.volume_names()))?;
+        }
+        if has_users { userns::allocate(&dirs).map(Some) } else { Ok(None) }
+    })
+    .await
+}
+
+/// Returns a `map_err` closure that names the action and the path of an I/O error.
 pub(super) fn io(action: &str, path: &Path) -> impl FnOnce(std::io::Error) -> Error {
     Error::io(format!("{action} {}", path.display()))
 }
@@ -247,39 +265,33 @@ impl VolumeManager {
                 ..MountedVolumes::default()
             });
         }
-        let dirs = self.dirs(&pod_ref(pod).uid);
-        self.restrict_root_dir().await?;
-        let pod_dirs = dirs.clone();
-        let has_users = has_user_namespace(pod);
-        let spec = spec_of(pod);
-        let volumes = spec.volumes.as_deref().unwrap_or_default();
-        let has_claims = volumes.iter().any(|volume| super::claim_name(pod, volume).is_some());
-        let users = blocking(move || {
-            make_private(pod_dirs.root()).map_err(io("create", pod_dirs.root()))?;
-            if has_claims {
-                dir_names::choose_layout(&pod_dirs).map_err(io("create", &pod_dirs.volume_names()))?;
-            }
-            has_users.then(|| userns::allocate(&pod_dirs)).transpose()
-        });
-        let users = users.await?;
-        // Image volumes are mounted by the container runtime.
-        let volumes =
-            Vec::from_iter(super::used_volumes(pod).filter(|volume| volume.image.is_none()).cloned());
-        let mut mounted = MountedVolumes { users, ..MountedVolumes::default() };
-        // Mount the volumes concurrently, so that one that hangs or fails does not block updates of the others.
+
         let uid = pod_ref(pod).uid;
+        let dirs = self.dirs(&uid);
+        self.restrict_root_dir().await?;
+        let users = prepare_pod_dir(pod, dirs.clone()).await?;
+
+        // Image volumes are mounted by the container runtime.
+        let volumes: Vec<Volume> =
+            super::used_volumes(pod).filter(|volume| volume.image.is_none()).cloned().collect();
+
+        // Mount the volumes concurrently, so that one that hangs or fails does not block updates of the others.
         let file_budget = Mutex::new(self.file_budget());
         let context = PodMountContext { pod, dirs: &dirs, fields: &fields, users, file_budget };
-        let all = volumes
+        let mounts = volumes
             .iter()
             .map(|volume| self.metrics.mount(&uid, volume, Box::pin(self.mount_one(&context, volume))));
-        let mut setups = Vec::from_iter(futures::future::join_all(all).await.into_iter().zip(&volumes));
+        let results = futures::future::join_all(mounts).await;
+
         // An error that fails the pod takes precedence over those that are retried, and a late retry over an early one.
+        let mut setups: Vec<_> = results.into_iter().zip(&volumes).collect();
         setups.sort_by_key(|(setup, _)| match setup {
             Err(MountError::AttachmentLimit(_)) => 0,
             Err(MountError::TooLarge(_)) => 1,
             _ => 2,
         });
+
+        let mut mounted = MountedVolumes { users, ..MountedVolumes::default() };
         for (setup, volume) in setups {
             mounted.add(&volume.name, setup.map_err(|error| error.for_volume(volume))?);
         }
@@ -294,41 +306,47 @@ impl VolumeManager {
         if has_payload(volume) {
             return self.set_up_projected(context, volume).await;
         }
-
-        let PodMountContext { pod, dirs, fields, users, .. } = *context;
-        let group = FsGroup::from_pod(pod).map(|group| group.id);
-        let shift = userns::shift_in_memory(users);
-        let shifted = |id: Option<u32>| shift.map_or(id, |range| range.map_to_host(id?));
         if let Some(source) = &volume.empty_dir {
-            let path = dirs.volume("empty-dir", &volume.name);
-            let target = path.clone();
-            let medium = local::empty_dir_medium(source, pod, fields)?;
-            let group = if medium.is_some() { shifted(group) } else { group };
-            let host_ids = medium.is_some() && shift.is_some();
-            let is_shared = propagation::is_bidirectional(pod, &volume.name);
-            let tmpfs = SharedTmpfs::new(source, medium.as_ref(), pod, fields);
-            let budget = Arc::clone(&self.tmpfs_budget);
-            let set_up = move || {
-                local::empty_dir(&target, medium.as_ref(), group)?;
-                if let Some(tmpfs) = &tmpfs {
-                    budget.add(&target, tmpfs);
-                }
-                if is_shared {
-                    propagation::make_shared(&target).map_err(io("share", &target))
-                } else {
-                    Ok(())
-                }
-            };
-            blocking(set_up).await?;
-            let mut setup = VolumeSetupResult::new(path, VolumeWriteAccess::Containers).relabelled();
-            setup.volume.host_ids = host_ids;
-            return Ok(setup);
+            return Ok(self.set_up_empty_dir(context, &volume.name, source).await?);
         }
         if let Some(source) = &volume.host_path {
-            let path = self.set_up_host_path(pod, source).await?;
+            let path = self.set_up_host_path(context.pod, source).await?;
             return Ok(VolumeSetupResult::new(path, VolumeWriteAccess::Containers));
         }
-        Box::pin(self.set_up_backed(pod, volume, dirs)).await
+        Box::pin(self.set_up_backed(context.pod, volume, context.dirs)).await
+    }
+
+    async fn set_up_empty_dir(
+        &self,
+        context: &PodMountContext<'_>,
+        name: &str,
+        source: &EmptyDirVolumeSource,
+    ) -> Result<VolumeSetupResult> {
+        let PodMountContext { pod, dirs, fields, users, .. } = *context;
+        let path = dirs.volume("empty-dir", name);
+        let medium = local::empty_dir_medium(source, pod, fields)?;
+        let shift = if medium.is_some() { userns::shift_in_memory(users) } else { None };
+        let group = FsGroup::from_pod(pod).and_then(|group| userns::shifted(group.id, shift));
+
+        let target = path.clone();
+        let is_shared = propagation::is_bidirectional(pod, name);
+        let tmpfs = SharedTmpfs::new(source, medium.as_ref(), pod, fields);
+        let budget = Arc::clone(&self.tmpfs_budget);
+        blocking(move || {
+            local::empty_dir(&target, medium.as_ref(), group)?;
+            if let Some(tmpfs) = &tmpfs {
+                budget.add(&target, tmpfs);
+            }
+            if is_shared {
+                propagation::make_shared(&target).map_err(io("share", &target))?;
+            }
+            Ok(())
+        })
+        .await?;
+
+        let mut setup = VolumeSetupResult::new(path, VolumeWriteAccess::Containers).relabelled();
+        setup.volume.host_ids = shift.is_some();
+        Ok(setup)
     }
 
     /// Checks or creates a host path once for each pod. Repeating that could put a directory in the place of a
@@ -374,20 +392,28 @@ impl VolumeManager {
         // Unmount subPaths first, because their bind mounts would keep a driver from unpublishing the volume.
         let subpaths = dirs.subpaths();
         blocking(move || unmount_below(&subpaths)).await?;
+
         // Remove emptyDirs and unpublish CSI volumes concurrently, so that a hung driver does not keep an
         // evicted pod's emptyDirs on disk.
-        let empty_dirs = dirs.volume("empty-dir", "");
-        let budget = Arc::clone(&self.tmpfs_budget);
-        let remove = move || {
-            remove_tree(&empty_dirs)?;
-            budget.remove_below(&empty_dirs);
-            Ok(())
-        };
-        let (removed, unpublished) = tokio::join!(blocking(remove), self.drivers.unpublish_all(&dirs));
-        unpublished.and(removed)?;
+        let (removed, unpublished) =
+            tokio::join!(self.remove_empty_dirs(&dirs), self.drivers.unpublish_all(&dirs));
+        unpublished?;
+        removed?;
+
         blocking(move || remove_pod_dir(&dirs)).await?;
         self.drivers.trigger_unstage();
         Ok(())
+    }
+
+    async fn remove_empty_dirs(&self, dirs: &PodDirs) -> Result<()> {
+        let empty_dirs = dirs.volume("empty-dir", "");
+        let budget = Arc::clone(&self.tmpfs_budget);
+        blocking(move || {
+            remove_tree(&empty_dirs)?;
+            budget.remove_below(&empty_dirs);
+            Ok(())
+        })
+        .await
     }
 
     /// Unstages volumes that no pod on the node uses, periodically and whenever a pod is removed, including

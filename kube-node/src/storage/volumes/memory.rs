@@ -52,35 +52,44 @@ impl EmptyDirMedium {
     }
 
     fn options(&self, group: Option<u32>) -> String {
-        let size_option = match self {
-            Self::Memory(size) => size.map(|size| format!("size={size}")),
-            Self::HugePages(size) => Some(format!("pagesize={size}")),
-        };
-        let group = group.map(|group| format!("mode=3777,gid={group}"));
-        size_option.into_iter().chain(group).collect::<Vec<_>>().join(",")
+        let mut options = Vec::new();
+        match self {
+            Self::Memory(None) => {}
+            Self::Memory(Some(size)) => options.push(format!("size={size}")),
+            Self::HugePages(size) => options.push(format!("pagesize={size}")),
+        }
+        if let Some(group) = group {
+            options.push(format!("mode=3777,gid={group}"));
+        }
+        options.join(",")
     }
 
     /// Mounts the filesystem on a directory, with its mode and group set as mount options. Does nothing if
     /// something is already mounted there or the kubelet is not root.
     pub(super) fn mount(&self, path: &Path, group: Option<u32>) -> Result<()> {
-        let fs_type = self.file_system();
-        let try_mount = || -> io::Result<()> {
-            let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return Ok(()) };
-            let is_mounted = SafeDir::open(parent)?.entry_state(name)? == DirEntryState::Mounted;
-            if is_mounted || !rustix::process::geteuid().is_root() {
+        self.try_mount(path, group).map_err(Error::io(format!(
+            "mount {} on {}",
+            self.file_system(),
+            path.display()
+        )))
+    }
+
+    fn try_mount(&self, path: &Path, group: Option<u32>) -> io::Result<()> {
+        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return Ok(()) };
+        let is_mounted = SafeDir::open(parent)?.entry_state(name)? == DirEntryState::Mounted;
+        if is_mounted || !rustix::process::geteuid().is_root() {
+            return Ok(());
+        }
+
+        let options = self.options(group.filter(|id| kube_node_host::user_namespace::has_gid(*id)));
+        if let Self::Memory(_) = self {
+            // Keep secrets out of swap where the kernel supports `noswap` (since 6.4).
+            let mounted = sys::mount(self.file_system(), path, &CString::new(format!("noswap,{options}"))?);
+            if mounted.is_ok() {
                 return Ok(());
             }
-            let options = self.options(group.filter(|id| kube_node_host::user_namespace::has_gid(*id)));
-            let mount = |options: &str| {
-                Ok::<_, io::Error>(sys::mount(fs_type, path, CString::new(options)?.as_c_str())?)
-            };
-            match self {
-                // Keep secrets out of swap where the kernel supports `noswap` (since 6.4).
-                Self::Memory(_) => mount(&format!("noswap,{options}")).or_else(|_| mount(&options)),
-                Self::HugePages(_) => mount(&options),
-            }
-        };
-        try_mount().map_err(Error::io(format!("mount {fs_type} on {}", path.display())))
+        }
+        Ok(sys::mount(self.file_system(), path, &CString::new(options)?)?)
     }
 }
 

@@ -68,7 +68,7 @@ pub(crate) use dirs::{PodDirs, keep_private};
 pub(crate) use error::MountError;
 pub use guard::VolumeGuard;
 pub(crate) use manager::{MountedVolumes, VolumeManager};
-pub(crate) use mounts::{container_devices, container_mounts, image_source};
+pub(crate) use mounts::{HostsFileInputs, container_devices, container_mounts, image_source};
 pub(crate) use payload::{references, uses_downward_api};
 pub use persistent::{VolumeFolders, with_volume_guard};
 pub(crate) use plugins::StoragePlugins;

@@ -28,20 +28,24 @@ use crate::{
 /// Linux's `PATH_MAX`.
 const MAX_PATH_BYTES: usize = 4096;
 
+/// The values for a pod's own entries in its `/etc/hosts`.
+#[derive(Clone, Copy)]
+pub(crate) struct HostsFileInputs<'a> {
+    pub(crate) ips: &'a [IpAddr],
+    pub(crate) cluster_domain: &'a str,
+}
+
 /// Returns all mounts of a container instance, including `/etc/hosts` and the termination message file, both
 /// of which it creates. Does blocking I/O.
-///
-/// `net` holds the pod's IPs and the cluster domain, for `/etc/hosts`.
 pub(crate) fn container_mounts(
     pod: &Pod,
     container: &Container,
     attempt: u32,
     mounted: &MountedVolumes,
     dirs: &PodDirs,
-    net: (&[IpAddr], &str),
+    hosts: HostsFileInputs<'_>,
     envs: &[(String, String)],
 ) -> Result<Vec<Mount>> {
-    let (ips, cluster_domain) = net;
     // The pod's `containers` directory marks that a container has started, after which `fsGroup` is no longer
     // applied.
     make_private(&dirs.containers()).map_err(Error::io("create a directory for containers"))?;
@@ -58,8 +62,11 @@ pub(crate) fn container_mounts(
                 requested.name, container.name
             ))
         })?;
-        let host_source = find_volume(pod, &requested.name).and_then(|volume| volume.host_path.as_ref());
-        if let Some(source) = host_source.filter(|_| !volume.path.exists()) {
+
+        // A host path is set up only once for each pod, and may have been removed since.
+        if let Some(source) = find_volume(pod, &requested.name).and_then(|volume| volume.host_path.as_ref())
+            && !volume.path.exists()
+        {
             super::host::host_path(source)?;
         }
 
@@ -68,12 +75,13 @@ pub(crate) fn container_mounts(
             .resolve(volume, envs)?;
         mounts.push(mount);
     }
-    let taken = |path: &str, mounts: &[Mount]| mounts.iter().any(|m| m.container_path == Path::new(path));
-    if !taken("/etc/hosts", &mounts) {
-        mounts.push(hosts_mount(pod, dirs, ips, cluster_domain)?);
+
+    // The container's own mounts take precedence over the kubelet's files.
+    if !has_mount_at(&mounts, "/etc/hosts") {
+        mounts.push(hosts_mount(pod, dirs, hosts)?);
     }
-    let log = container.termination_message_path.clone().unwrap_or_else(|| TERMINATION_LOG.to_owned());
-    if !log.is_empty() && !taken(&log, &mounts) {
+    let log = container.termination_message_path.as_deref().unwrap_or(TERMINATION_LOG);
+    if !log.is_empty() && !has_mount_at(&mounts, log) {
         let host_path = dirs.termination_log(&container.name, attempt);
         write(&host_path, b"", 0o666)?;
         mounts.push(Mount {
@@ -83,27 +91,34 @@ pub(crate) fn container_mounts(
             ..Mount::default()
         });
     }
-    mount_points::create_all(mounted.volumes.values(), &mounts);
+
+    mount_points::create_all(mounted, &mounts);
     Ok(mounts)
+}
+
+fn has_mount_at(mounts: &[Mount], path: &str) -> bool {
+    mounts.iter().any(|mount| mount.container_path == Path::new(path))
 }
 
 /// Returns the devices for a container's raw block volumes.
 pub(crate) fn container_devices(container: &Container, mounted: &MountedVolumes) -> Result<Vec<Device>> {
-    let device = |requested: &k8s_openapi::api::core::v1::VolumeDevice| {
-        let volume = mounted.devices.get(&requested.name).ok_or_else(|| {
-            Error::Invalid(format!(
+    let mut devices = Vec::new();
+    for requested in container.volume_devices.iter().flatten() {
+        let Some(volume) = mounted.devices.get(&requested.name) else {
+            return Err(Error::Invalid(format!(
                 "cannot find volume {:?} to pass into container {:?}",
                 requested.name, container.name
-            ))
-        })?;
-        let permissions = if volume.writer == VolumeWriteAccess::Containers { "mrw" } else { "r" }.to_owned();
-        Ok(Device {
+            )));
+        };
+
+        let permissions = if volume.writer == VolumeWriteAccess::Containers { "mrw" } else { "r" };
+        devices.push(Device {
             host_path: volume.path.clone(),
             container_path: requested.device_path.clone().into(),
-            permissions,
-        })
-    };
-    container.volume_devices.iter().flatten().map(device).collect()
+            permissions: permissions.to_owned(),
+        });
+    }
+    Ok(devices)
 }
 
 /// Returns the source of the pod's volume with this name, if it is an image volume.
@@ -172,21 +187,24 @@ impl ContainerVolumeMount<'_> {
     /// Prepares a `subPath`, creating it if it is missing, and returns the host path for the runtime. The
     /// returned error omits the cause, which could reveal details of the host.
     fn prepare_sub_path(&self, volume: &Path, sub: &str, propagation: MountPropagation) -> Result<PathBuf> {
-        let failed = |action: &str, error: std::io::Error| {
-            let name = &self.mount.name;
-            let container = self.container;
-            tracing::warn!(volume = name, container, sub, %error, "{action}");
-            Error::Failed(format!("{action} for volumeMount {name:?} of container {container:?}"))
-        };
-        let prepare = |error| failed("failed to prepare subPath", error);
-        let volume = SafeDir::open(volume).map_err(prepare)?;
+        let failed = |error: std::io::Error| self.sub_path_error("failed to prepare subPath", sub, &error);
+
+        let volume = SafeDir::open(volume).map_err(failed)?;
         let path = subpath::resolve_absolute_links(&volume, Path::new(sub)).unwrap_or_else(|| sub.into());
-        let found: OwnedFd = match subpath::find(&volume, &path).map_err(prepare)? {
+        let found: OwnedFd = match subpath::find(&volume, &path).map_err(failed)? {
             Some(found) => found,
             None => subpath::create_dirs(&volume, &path)
-                .map_err(|error| failed("failed to create subPath directory", error))?,
+                .map_err(|error| self.sub_path_error("failed to create subPath directory", sub, &error))?,
         };
-        subpath::bind_mount(&found, &self.bind_target, propagation).map_err(prepare)
+        subpath::bind_mount(&found, &self.bind_target, propagation).map_err(failed)
+    }
+
+    /// Logs the cause of a failure, and returns an error without it.
+    fn sub_path_error(&self, summary: &str, sub: &str, error: &std::io::Error) -> Error {
+        let name = &self.mount.name;
+        let container = self.container;
+        tracing::warn!(volume = name, container, sub, %error, "{summary}");
+        Error::Failed(format!("{summary} for volumeMount {name:?} of container {container:?}"))
     }
 }
 
@@ -204,38 +222,37 @@ fn sub_path(requested: &VolumeMount, envs: &[(String, String)]) -> Result<Option
     if path.components().any(|part| part == Component::ParentDir) {
         return Err(Error::Invalid(format!("unable to provision SubPath `{sub}`: must not contain '..'")));
     }
-    Ok((!sub.is_empty()).then_some(sub))
+    Ok(if sub.is_empty() { None } else { Some(sub) })
 }
 
 /// Expands a `subPathExpr`. Fails if any variable is unset or empty.
 fn expand_all(text: &str, envs: &[(String, String)]) -> Result<String> {
     let mut missing = BTreeSet::new();
     let mut budget = ByteBudget::new("the values in subPathExpr", MAX_PATH_BYTES);
-    let expanded = expand(text, &mut budget, |name| {
-        let value = envs.iter().rev().find(|(k, _)| k == name).map(|(_, v)| v.as_str());
-        let value = value.filter(|value| !value.is_empty());
-        if value.is_none() {
+    let expanded = expand(text, &mut budget, |name| match envs.iter().rfind(|(key, _)| key == name) {
+        Some((_, value)) if !value.is_empty() => Some(value.as_str()),
+        _ => {
             missing.insert(name.to_owned());
+            None
         }
-        value
     })?;
-    let missing: Vec<String> = missing.into_iter().collect();
-    match missing.is_empty() {
-        true => Ok(expanded),
-        false => Err(Error::Invalid(format!("missing value for {}", missing.join(", ")))),
+
+    if !missing.is_empty() {
+        let names: Vec<String> = missing.into_iter().collect();
+        return Err(Error::Invalid(format!("missing value for {}", names.join(", "))));
     }
+    Ok(expanded)
 }
 
-fn hosts_mount(pod: &Pod, dirs: &PodDirs, ips: &[IpAddr], cluster_domain: &str) -> Result<Mount> {
-    let spec = spec_of(pod);
-    let aliases = spec.host_aliases.as_deref().unwrap_or_default();
-    let text = match host_network(pod) {
-        true => hosts::host_network_hosts_file(
-            &std::fs::read_to_string("/etc/hosts").unwrap_or_default(),
-            aliases,
-        ),
-        false => hosts::hosts_file(pod, ips, cluster_domain),
+fn hosts_mount(pod: &Pod, dirs: &PodDirs, inputs: HostsFileInputs<'_>) -> Result<Mount> {
+    let text = if host_network(pod) {
+        let node_hosts = std::fs::read_to_string("/etc/hosts").unwrap_or_default();
+        let spec = spec_of(pod);
+        hosts::host_network_hosts_file(&node_hosts, spec.host_aliases.as_deref().unwrap_or_default())
+    } else {
+        hosts::hosts_file(pod, inputs.ips, inputs.cluster_domain)
     };
+
     let host_path = dirs.hosts();
     write(&host_path, text.as_bytes(), 0o644)?;
     Ok(Mount {

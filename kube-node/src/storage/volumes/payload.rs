@@ -5,13 +5,12 @@ use std::{
     path::{Component, Path},
 };
 
-use k8s_openapi::api::core::v1::{
-    DownwardAPIVolumeFile, KeyToPath, Pod, SecurityContext, Volume, VolumeProjection,
-};
+use k8s_openapi::api::core::v1::{DownwardAPIVolumeFile, KeyToPath, Pod, Volume, VolumeProjection};
 
 use super::{
     atomic_writer::{FileProjection, VolumePayload},
     certificate::PodCertificateCredential,
+    claim::declared_volumes,
     trust_bundle::trust_anchors,
 };
 use crate::{
@@ -42,30 +41,45 @@ pub(super) struct VolumePayloadInputs {
 
 /// Returns the API objects that a pod's volumes refer to.
 pub(crate) fn references(pod: &Pod) -> BTreeSet<ObjectDependency> {
-    let volumes = pod.spec.iter().flat_map(|s| s.volumes.iter().flatten());
-    volumes.flat_map(volume_references).collect()
+    declared_volumes(pod).flat_map(volume_references).collect()
 }
 
 /// Returns whether any volume uses the downward API, whose values (labels, resources) may change while the
 /// pod runs.
 pub(crate) fn uses_downward_api(pod: &Pod) -> bool {
-    let mut volumes = pod.spec.iter().flat_map(|s| s.volumes.iter().flatten());
-    volumes.any(|volume| {
-        let mut parts = volume.projected.iter().flat_map(|p| p.sources.iter().flatten());
-        volume.downward_api.is_some() || parts.any(|part| part.downward_api.is_some())
+    declared_volumes(pod).any(|volume| {
+        volume.downward_api.is_some() || projections(volume).iter().any(|part| part.downward_api.is_some())
     })
 }
 
+/// Returns the sources of a projected volume. Other volumes have none.
+pub(super) fn projections(volume: &Volume) -> &[VolumeProjection] {
+    volume.projected.as_ref().and_then(|projected| projected.sources.as_deref()).unwrap_or_default()
+}
+
 pub(super) fn volume_references(volume: &Volume) -> Vec<ObjectDependency> {
-    let mut out = Vec::new();
-    out.extend(volume.config_map.as_ref().map(|s| ObjectDependency::ConfigMap(s.name.clone())));
-    out.extend(volume.secret.as_ref().and_then(|s| s.secret_name.clone()).map(ObjectDependency::Secret));
-    for source in volume.projected.iter().flat_map(|p| p.sources.iter().flatten()) {
-        out.extend(source.config_map.as_ref().map(|s| ObjectDependency::ConfigMap(s.name.clone())));
-        out.extend(source.secret.as_ref().map(|s| ObjectDependency::Secret(s.name.clone())));
-        out.extend(source.cluster_trust_bundle.as_ref().map(|_| ObjectDependency::TrustBundles));
+    let mut references = Vec::new();
+    if let Some(source) = &volume.config_map {
+        references.push(ObjectDependency::ConfigMap(source.name.clone()));
     }
-    out
+    if let Some(source) = &volume.secret
+        && let Some(name) = &source.secret_name
+    {
+        references.push(ObjectDependency::Secret(name.clone()));
+    }
+
+    for part in projections(volume) {
+        if let Some(source) = &part.config_map {
+            references.push(ObjectDependency::ConfigMap(source.name.clone()));
+        }
+        if let Some(source) = &part.secret {
+            references.push(ObjectDependency::Secret(source.name.clone()));
+        }
+        if part.cluster_trust_bundle.is_some() {
+            references.push(ObjectDependency::TrustBundles);
+        }
+    }
+    references
 }
 
 /// Returns whether the kubelet writes the volume's files.
@@ -100,8 +114,9 @@ pub(super) fn payload(
     } else if let Some(source) = &volume.projected {
         let mode = source.default_mode.unwrap_or(DEFAULT_MODE);
         let mut errors = Vec::new();
-        for part in source.sources.iter().flatten().enumerate() {
-            if let Err(error) = add_projection(pod, volume, part, mode, inputs, &mut out) {
+        for (index, part) in projections(volume).iter().enumerate() {
+            if let Err(error) = add_projection(pod, volume, index, part, mode, inputs, &mut out) {
+                // The errors of all sources are reported together, but an exhausted budget ends the work.
                 out.budget.check()?;
                 errors.push(error);
             }
@@ -133,18 +148,22 @@ impl PayloadBuilder<'_> {
 fn aggregate(mut errors: Vec<Error>) -> Result<()> {
     let mut seen = BTreeSet::new();
     errors.retain(|error| seen.insert(error.to_string()));
-    if errors.len() <= 1 {
-        return errors.pop().map_or(Ok(()), Err);
+    match errors.len() {
+        0 => Ok(()),
+        1 => Err(errors.remove(0)),
+        _ => {
+            let messages: Vec<String> = errors.iter().map(Error::to_string).collect();
+            Err(Error::Failed(format!("[{}]", messages.join(", "))))
+        }
     }
-
-    let messages = Vec::from_iter(errors.iter().map(Error::to_string));
-    Err(Error::Failed(format!("[{}]", messages.join(", "))))
 }
 
+/// Adds the files of `part`, which is the source at `index` of a projected volume.
 fn add_projection(
     pod: &Pod,
     volume: &Volume,
-    (index, part): (usize, &VolumeProjection),
+    index: usize,
+    part: &VolumeProjection,
     mode: i32,
     inputs: &VolumePayloadInputs,
     out: &mut PayloadBuilder<'_>,
@@ -172,14 +191,21 @@ fn add_projection(
         let credential = inputs.credentials.get(&(volume.name.clone(), index));
         let PodCertificateCredential { key, chain, .. } =
             credential.ok_or_else(|| Error::not_found("pod certificate", &source.signer_name))?;
-        let paths = [&source.credential_bundle_path, &source.key_path, &source.certificate_chain_path];
-        for (path, text) in paths.into_iter().zip([format!("{key}{chain}"), key.clone(), chain.clone()]) {
-            if let Some(path) = path.as_deref().filter(|path| !path.is_empty()) {
-                insert_private(pod, out, path, &text, mode)?;
-            }
+        if let Some(path) = non_empty(source.credential_bundle_path.as_deref()) {
+            insert_private(pod, out, path, &format!("{key}{chain}"), mode)?;
+        }
+        if let Some(path) = non_empty(source.key_path.as_deref()) {
+            insert_private(pod, out, path, key, mode)?;
+        }
+        if let Some(path) = non_empty(source.certificate_chain_path.as_deref()) {
+            insert_private(pod, out, path, chain, mode)?;
         }
     }
     Ok(())
+}
+
+fn non_empty(path: Option<&str>) -> Option<&str> {
+    path.filter(|path| !path.is_empty())
 }
 
 /// Adds a file that is readable only by the pod's user or `fsGroup`, if the pod has either.
@@ -193,9 +219,14 @@ fn insert_private(pod: &Pod, out: &mut PayloadBuilder<'_>, path: &str, text: &st
 /// Returns the `runAsUser` that all containers of the pod share, if there is one. That user owns the pod's tokens.
 fn common_run_as_user(pod: &Pod) -> Option<u32> {
     let pod_user = pod_security_context(pod).run_as_user;
-    let user = |context: Option<&SecurityContext>| context.and_then(|own| own.run_as_user).or(pod_user);
-    let all: BTreeSet<Option<i64>> = security_contexts(pod).map(user).collect();
-    all.first().copied().flatten().filter(|_| all.len() == 1).and_then(|user| u32::try_from(user).ok())
+    let mut users =
+        security_contexts(pod).map(|context| context.and_then(|own| own.run_as_user).or(pod_user));
+
+    let first = users.next().flatten()?;
+    if users.any(|user| user != Some(first)) {
+        return None;
+    }
+    u32::try_from(first).ok()
 }
 
 /// The data of a ConfigMap or Secret by key, or `None` if the object does not exist.
@@ -238,8 +269,12 @@ impl<'a> KeyToPathSelection<'a> {
         // Indexing the keys takes time even if none is selected.
         out.budget.take(data.len())?;
         if self.items.is_empty() {
-            return data.into_iter().try_for_each(|(key, value)| out.insert(key, value, self.mode, None));
+            for (key, value) in data {
+                out.insert(key, value, self.mode, None)?;
+            }
+            return Ok(());
         }
+
         for item in self.items {
             match data.get(item.key.as_str()) {
                 Some(value) => out.insert(&item.path, value, item.mode.unwrap_or(self.mode), None)?,

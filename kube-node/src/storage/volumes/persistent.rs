@@ -129,11 +129,12 @@ impl VolumeFolders {
         let path = self.locate(name).await?;
         let dir = self.dir.clone();
         let record = record_path(&path);
-        blocking(move || match path.symlink_metadata() {
-            Ok(_) => Ok(()),
-            Err(_) => {
-                make_private(&dir).and_then(|()| std::fs::write(&record, "")).map_err(io("create", &record))
+        blocking(move || {
+            if path.symlink_metadata().is_ok() {
+                return Ok(());
             }
+            make_private(&dir).map_err(io("create", &record))?;
+            std::fs::write(&record, "").map_err(io("create", &record))
         })
         .await
     }
@@ -154,10 +155,10 @@ impl VolumeFolders {
         let is_single_component =
             matches!(parts.next(), Some(Component::Normal(part)) if part == name) && parts.next().is_none();
         // Names that start with a dot are reserved for volumes that are still being created.
-        match is_single_component && !name.starts_with('.') {
-            true => Ok(self.dir.join(name)),
-            false => Err(Error::Invalid(format!("{name:?} is not a valid volume name"))),
+        if !is_single_component || name.starts_with('.') {
+            return Err(Error::Invalid(format!("{name:?} is not a valid volume name")));
         }
+        Ok(self.dir.join(name))
     }
 
     /// Returns the path of a volume in whichever directory has it, or else the path of a new one.
@@ -204,10 +205,17 @@ fn file_id(path: &Path) -> Result<Option<(u64, u64)>> {
 
 /// Returns whether a name has the form `PREFIX-UUID`.
 fn is_generated(name: &str) -> bool {
+    const UUID_GROUP_DIGITS: [usize; 5] = [8, 4, 4, 4, 12];
+
+    // Match from the end, because the prefix may contain dashes.
     let mut groups = name.rsplit('-');
-    let is_hex = |group: &str| group.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let mut is_next = |digits| groups.next().is_some_and(|group| group.len() == digits && is_hex(group));
-    [12, 4, 4, 4, 8].into_iter().all(&mut is_next) && groups.next().is_some()
+    for digits in UUID_GROUP_DIGITS.into_iter().rev() {
+        let Some(group) = groups.next() else { return false };
+        if group.len() != digits || !group.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            return false;
+        }
+    }
+    groups.next().is_some()
 }
 
 #[cfg(test)]

@@ -35,7 +35,9 @@ pub(crate) struct StoragePlugins(watch::Sender<BTreeMap<String, StorageDriver>>)
 impl StoragePlugins {
     pub(crate) fn new(plugins: Vec<Arc<dyn StoragePlugin>>) -> Self {
         let all = Self::default();
-        plugins.into_iter().for_each(|plugin| all.add(plugin));
+        for plugin in plugins {
+            all.add(plugin);
+        }
         all
     }
 
@@ -92,17 +94,18 @@ impl PluginHandler for CsiRegistrationHandler {
                 "none of the CSI versions {versions:?} of driver {name:?} is supported, only 1.x is"
             )));
         }
-        // The driver name is used as a directory name.
-        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
-        if !name.starts_with(|first: char| first.is_ascii_alphanumeric()) || !name.bytes().all(is_allowed) {
+        if !is_valid_driver_name(name) {
             return Err(Error::Invalid(format!("{name:?} is not a valid CSI driver name")));
         }
         if self.plugins.get(name).is_ok_and(|existing| existing.socket.is_none()) {
             return Err(Error::Conflict(format!("driver {name} is built into this kubelet")));
         }
+
         let plugin =
             CsiPlugin::connect_registered(name.clone(), endpoint.clone()).await?.with_root_alias(&self.root);
-        self.csi_node.add(name, plugin.node_info().await?).await?;
+        let node_info = plugin.node_info().await?;
+        self.csi_node.add(name, node_info).await?;
+
         let plugin: Arc<dyn StoragePlugin> = Arc::new(plugin);
         let limit =
             VolumeLimitUpdater::start(Arc::clone(&plugin), Arc::clone(&self.csi_node), self.drivers.clone());
@@ -117,11 +120,22 @@ impl PluginHandler for CsiRegistrationHandler {
     fn deregister(&self, info: &DiscoveredPlugin) {
         // Compare the socket as well as the name, because a new instance of the CSI driver may already have
         // registered on another socket.
-        let is_same_driver = |_: &String, driver: &mut StorageDriver| {
-            driver.plugin.name() == info.name && driver.socket.as_ref() == Some(&info.endpoint)
-        };
-        if self.plugins.0.send_if_modified(|all| all.extract_if(.., is_same_driver).count() > 0) {
+        let is_removed = self.plugins.0.send_if_modified(|drivers| {
+            let is_current =
+                drivers.get(&info.name).is_some_and(|driver| driver.socket.as_ref() == Some(&info.endpoint));
+            if is_current {
+                drivers.remove(&info.name);
+            }
+            is_current
+        });
+        if is_removed {
             self.csi_node.remove(&info.name);
         }
     }
+}
+
+/// Returns whether a driver's name is safe to use as the name of a directory.
+fn is_valid_driver_name(name: &str) -> bool {
+    name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
 }

@@ -35,7 +35,7 @@ fn spec_bytes(pod: &Pod) -> usize {
     const WATCH_BYTES: usize = 32 << 10;
 
     let containers = security_contexts(pod).count();
-    let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()).count();
+    let volumes = super::claim::declared_volumes(pod).count();
     let mounts =
         regular_containers(pod).flat_map(|container| container.volume_mounts.iter().flatten()).count();
     // The sandbox's record and status have copies, and so has the container that is starting.

@@ -34,25 +34,28 @@ impl CsiDriverPolicy {
         let default = ["Persistent".to_owned()];
         let modes =
             self.0.volume_lifecycle_modes.as_deref().filter(|modes| !modes.is_empty()).unwrap_or(&default);
-        match modes.iter().any(|supported| supported == mode) {
-            true => Ok(()),
-            false => Err(Error::Failed(format!(
+        if !modes.iter().any(|supported| supported == mode) {
+            return Err(Error::Failed(format!(
                 "volume mode {mode:?} not supported by driver {driver} (only supports {modes:?})"
-            ))),
+            )));
         }
+        Ok(())
     }
 
     /// Returns whether `fsGroupPolicy` allows applying the pod's `fsGroup` to the volume.
     pub(super) fn allows_chown(&self, fs_type: &str, bound: Option<&BoundClaim>) -> bool {
-        let is_read_write_once = |bound: &BoundClaim| {
-            bound.spec.access_modes.iter().flatten().any(|mode| mode.starts_with("ReadWriteOnce"))
-        };
         match self.0.fs_group_policy.as_deref() {
             Some("None") => false,
             Some("File") => true,
+            // The default policy is `ReadWriteOnceWithFSType`.
             _ => !fs_type.is_empty() && bound.is_none_or(is_read_write_once),
         }
     }
+}
+
+/// Returns whether a PV has the access mode `ReadWriteOnce` or `ReadWriteOncePod`.
+fn is_read_write_once(bound: &BoundClaim) -> bool {
+    bound.spec.access_modes.iter().flatten().any(|mode| mode.starts_with("ReadWriteOnce"))
 }
 
 /// Returns the first of a PV's access modes, as upstream does.

@@ -9,7 +9,7 @@ use super::{
     fs_group::FsGroup,
     local::{self, ProjectedVolumeKind},
     manager::{VolumeManager, VolumeSetupResult, VolumeWriteAccess},
-    payload::{VolumePayloadInputs, payload, volume_references},
+    payload::{VolumePayloadInputs, payload, projections, volume_references},
     userns,
 };
 use crate::{
@@ -47,6 +47,7 @@ impl VolumeManager {
             self.sources.fetch_inputs(pod, volume, fields.clone(), &self.limiter).await?;
         let mut files = self.build_files(pod, volume, &inputs, &mut context.file_budget.lock())?;
         if tmpfs_bytes(&files) <= SMALL_PAYLOAD_BYTES {
+            // The fetched objects hold the namespace's permit.
             drop(inputs);
         }
 
@@ -56,12 +57,12 @@ impl VolumeManager {
         let size = local::tmpfs_size(None, pod, fields);
         let medium = blocking(move || Ok(kind.medium(&target, size))).await?;
 
-        let shift = userns::shift_in_memory(users).filter(|_| medium.is_some());
-        let shifted = |id: Option<u32>| shift.map_or(id, |range| range.map_to_host(id?));
-        let group = shifted(FsGroup::from_pod(pod).map(|group| group.id));
-        if shift.is_some() {
+        let shift = if medium.is_some() { userns::shift_in_memory(users) } else { None };
+        let group = FsGroup::from_pod(pod).and_then(|group| userns::shifted(group.id, shift));
+        if let Some(range) = shift {
+            // A file without an owner belongs to the pod's root user.
             for file in files.values_mut() {
-                file.owner = shifted(file.owner.or(Some(0)));
+                file.owner = range.map_to_host(file.owner.unwrap_or(0));
             }
         }
 
@@ -100,24 +101,28 @@ impl VolumeManager {
         inputs: &VolumePayloadInputs,
         budget: &mut ByteBudget,
     ) -> Result<VolumePayload, MountError> {
-        let too_large =
-            |error| MountError::TooLarge(Error::Failed(format!("volume {:?}: {error}", volume.name)));
         let files = match payload(pod, volume, inputs, budget) {
-            Err(error) if budget.is_exceeded() => return Err(too_large(error)),
+            Err(error) if budget.is_exceeded() => return Err(too_large(volume, &error)),
             files => files?,
         };
 
+        // Only a configMap volume is on disk.
         if ProjectedVolumeKind::from_volume(volume) != ProjectedVolumeKind::ConfigMap {
             let data = PodData::Volume(volume.name.clone());
-            self.limiter.charge(pod, data, tmpfs_bytes(&files)).map_err(too_large)?;
+            self.limiter.charge(pod, data, tmpfs_bytes(&files)).map_err(|error| too_large(volume, &error))?;
         }
         Ok(files)
     }
 }
 
+fn too_large(volume: &Volume, error: &Error) -> MountError {
+    MountError::TooLarge(Error::Failed(format!("volume {:?}: {error}", volume.name)))
+}
+
 fn has_credential(volume: &Volume) -> bool {
-    let mut parts = volume.projected.iter().flat_map(|projected| projected.sources.iter().flatten());
-    parts.any(|part| part.service_account_token.is_some() || part.pod_certificate.is_some())
+    projections(volume)
+        .iter()
+        .any(|part| part.service_account_token.is_some() || part.pod_certificate.is_some())
 }
 
 /// Returns the memory that files take in a tmpfs: whole pages, and an inode for each component of their paths.

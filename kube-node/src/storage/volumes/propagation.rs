@@ -7,13 +7,12 @@ use kube_node_host::mount_table;
 use kube_node_host::safe_dir::SafeDir;
 use kube_node_host::sys::{self, Propagation};
 
+use crate::pod::spec::regular_containers;
 use crate::seam::{Mount, MountPropagation};
 
 /// Returns whether a container of the pod mounts `volume` with `Bidirectional` propagation.
 pub(super) fn is_bidirectional(pod: &Pod, volume: &str) -> bool {
-    let containers =
-        pod.spec.iter().flat_map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()));
-    let mut mounts = containers.flat_map(|container| container.volume_mounts.iter().flatten());
+    let mut mounts = regular_containers(pod).flat_map(|container| container.volume_mounts.iter().flatten());
     mounts.any(|mount| mount.name == volume && mount.mount_propagation.as_deref() == Some("Bidirectional"))
 }
 
@@ -38,10 +37,17 @@ pub(crate) fn propagation_warning(mount: &Mount) -> Option<String> {
     if mount.propagation != MountPropagation::HostToContainer {
         return None;
     }
-    let source = mount_table::containing(&mount.host_path).ok().filter(|it| !it.is_shared && !it.is_slave)?;
+
+    // The warning is only advice, so a mount that cannot be looked up gets none.
+    let source = mount_table::containing(&mount.host_path).ok()?;
+    if source.is_shared || source.is_slave {
+        return None;
+    }
+
     let path = mount.container_path.display();
     let point = source.point.display();
     Some(format!(
-        "Later mounts do not propagate to {path}, because {point} is not a shared or slave mount: run `mount --make-rshared {point}` on the node"
+        "Later mounts do not propagate to {path}, because {point} is not a shared or slave mount: \
+         run `mount --make-rshared {point}` on the node"
     ))
 }

@@ -99,9 +99,14 @@ impl VolumeManager {
         if self.drivers.published(&path).is_some_and(|request| has_context_option(&request.mount_flags)) {
             return Ok(setup);
         }
+        if !kernel::has_selinux() {
+            return Ok(setup);
+        }
+
         let has_labels =
-            move || Ok(mount_table::containing(&path).is_ok_and(|mount| mount.has_selinux_labels));
-        Ok(if kernel::has_selinux() && blocking(has_labels).await? { setup.relabelled() } else { setup })
+            blocking(move || Ok(mount_table::containing(&path).is_ok_and(|mount| mount.has_selinux_labels)))
+                .await?;
+        Ok(if has_labels { setup.relabelled() } else { setup })
     }
 
     async fn sync_csi(
@@ -122,28 +127,30 @@ impl VolumeManager {
         let policy = CsiDriverPolicy::new(spec.map(|driver| driver.spec), driver.socket.is_none());
         let vol_data = CsiVolumeData::new(&source.driver, &source.volume_handle, bound.is_none());
         let csi_volume = CsiPodVolume { pod_volume, source, bound, vol_data, driver, policy };
+
         let request = match published {
             None => self.stage_and_publish(&csi_volume, &setup).await?,
             Some(request) if csi_volume.policy.requires_republish() => {
-                let republished =
-                    self.publish(&csi_volume, request.clone()).await.map_err(csi_volume.step_error("SetUp"));
-                setup.events.extend(
-                    republished.err().map(|error| (Level::Warning, "FailedMount", error.to_string())),
-                );
+                // The volume is published already, so a failure is only reported.
+                if let Err(error) = self.publish(&csi_volume, request.clone()).await {
+                    let message = csi_volume.step_error("SetUp")(error).to_string();
+                    setup.events.push((Level::Warning, "FailedMount", message));
+                }
                 request
             }
             Some(request) => request,
         };
+
         let can_grow = bound.is_some()
             && csi_volume.driver.plugin.capabilities().expansion
             && !csi_volume.pod_volume.read_only;
         if can_grow {
             self.expand(&csi_volume, &request, &mut setup).await;
         }
-        Ok(VolumeSetupResult {
-            resync_at: next_sync.filter(|_| can_grow || csi_volume.policy.requires_republish()),
-            ..setup
-        })
+        if can_grow || csi_volume.policy.requires_republish() {
+            setup.resync_at = next_sync;
+        }
+        Ok(setup)
     }
 
     /// Stages and publishes a volume. This also runs after a kubelet restart, because the calls are
@@ -156,7 +163,11 @@ impl VolumeManager {
         let mut request = base_publish_request(csi_volume, setup)?;
         let is_exclusive = request.options.access_mode == AccessMode::ReadWriteOncePod;
         let label = self.reserve_with_label(csi_volume, &request.target_path, is_exclusive).await?;
-        request.mount_flags.extend((!label.is_empty()).then(|| format!("context=\"{label}\"")));
+        if !label.is_empty() {
+            request.mount_flags.push(format!("context=\"{label}\""));
+        }
+
+        // An inline volume is neither attached nor staged.
         if csi_volume.bound.is_some() {
             if csi_volume.policy.requires_attach() {
                 let context = self.wait_for_attachment(csi_volume).await;
@@ -166,10 +177,12 @@ impl VolumeManager {
             self.stage(csi_volume, &request, label).await.map_err(csi_volume.step_error("MountDevice"))?;
         }
         self.publish(csi_volume, request.clone()).await.map_err(csi_volume.step_error("SetUp"))?;
+
+        // A driver with the `fs_group` capability has applied the group itself.
         let applies_fs_group = !request.options.block
             && !csi_volume.driver.plugin.capabilities().fs_group
             && csi_volume.policy.allows_chown(&request.fs_type, csi_volume.bound);
-        if let Some(group) = csi_volume.pod_volume.group().filter(|_| applies_fs_group) {
+        if applies_fs_group && let Some(group) = csi_volume.pod_volume.group() {
             let target = request.target_path.clone();
             csi_volume.pod_volume.change_ownership(move || group.apply(&target)).await?;
         }

@@ -11,12 +11,12 @@ use kube::{Api, api::ListParams};
 
 use super::{
     PodDirs,
-    claim::{BoundClaim, claim_name, is_unused},
+    claim::{BoundClaim, claim_name, used_volumes},
     manager::{VolumeManager, io},
 };
 use crate::{
     Error, Result,
-    host::{blocking::blocking, files::make_private},
+    host::{blocking::blocking, files::make_private_parent},
     pod::spec::pod_ref,
 };
 
@@ -58,15 +58,16 @@ impl VolumeManager {
     async fn pods_using(&self, pod: &Pod, bound: &BoundClaim) -> Result<Vec<PodDirs>> {
         let api = Api::<Pod>::namespaced(self.client.clone(), &pod_ref(pod).namespace);
         let on_node = ListParams::default().fields(&format!("spec.nodeName={}", self.config.node_name));
-        let uses_claim = |other: &&Pod| {
-            let volumes = other.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
-            let used = volumes.filter(|volume| !is_unused(other, volume));
-            used.filter_map(|volume| claim_name(other, volume))
-                .any(|(name, _)| Some(name) == bound.claim.metadata.name)
-        };
         let pods = api.list(&on_node).await?;
-        Ok(pods.iter().filter(uses_claim).map(|other| self.dirs(&pod_ref(other).uid)).collect())
+
+        let users = pods.iter().filter(|other| uses_claim(other, bound));
+        Ok(users.map(|other| self.dirs(&pod_ref(other).uid)).collect())
     }
+}
+
+fn uses_claim(pod: &Pod, bound: &BoundClaim) -> bool {
+    let mut claims = used_volumes(pod).filter_map(|volume| claim_name(pod, volume));
+    claims.any(|(name, _)| Some(name) == bound.claim.metadata.name)
 }
 
 fn is_exclusive(bound: &BoundClaim) -> bool {
@@ -84,8 +85,9 @@ fn reserve(pod_dirs: &PodDirs, volume: &str, users: &[PodDirs]) -> Result<()> {
     if has_started || is_reserved(pod_dirs, volume).map_err(io("check", &path))? {
         return Err(in_use_error());
     }
-    let created = path.parent().map_or(Ok(()), make_private).and_then(|()| fs::write(&path, ""));
-    created.map_err(io("create", &path))
+
+    make_private_parent(&path).map_err(io("create", &path))?;
+    fs::write(&path, "").map_err(io("create", &path))
 }
 
 /// Returns whether any pod has the marker file that reserves this `ReadWriteOncePod` volume. Unlike

@@ -38,30 +38,48 @@ impl SeLinuxHost {
     }
 
     async fn file_label(&self) -> Option<&str> {
-        let read = || async {
-            if !kernel::has_selinux() {
-                return None;
-            }
-            Some(
-                read_file_label(Path::new("/etc/selinux"))
-                    .await
-                    .unwrap_or_else(|| DEFAULT_FILE_LABEL.to_owned()),
-            )
-        };
-        self.file_label.get_or_init(read).await.as_deref()
+        self.file_label.get_or_init(detect_file_label).await.as_deref()
     }
+}
+
+async fn detect_file_label() -> Option<String> {
+    if !kernel::has_selinux() {
+        return None;
+    }
+    let configured = read_file_label(Path::new("/etc/selinux")).await;
+    Some(configured.unwrap_or_else(|| DEFAULT_FILE_LABEL.to_owned()))
 }
 
 /// Reads the label for container files from the configured policy in `dir`.
 pub(super) async fn read_file_label(dir: &Path) -> Option<String> {
-    let setting = |text: String, key: &str| {
-        let mut settings = text.lines().filter_map(|line| line.split_once('='));
-        settings
-            .find(|(name, _)| name.trim() == key)
-            .map(|(_, value)| value.trim().trim_matches('"').to_owned())
-    };
-    let policy = setting(tokio::fs::read_to_string(dir.join("config")).await.ok()?, "SELINUXTYPE")?;
-    setting(tokio::fs::read_to_string(dir.join(policy).join("contexts/lxc_contexts")).await.ok()?, "file")
+    let policy = read_setting(&dir.join("config"), "SELINUXTYPE").await?;
+    read_setting(&dir.join(policy).join("contexts/lxc_contexts"), "file").await
+}
+
+/// Reads a value from a file of `key = value` lines. An unreadable file has no values.
+async fn read_setting(file: &Path, key: &str) -> Option<String> {
+    let text = tokio::fs::read_to_string(file).await.ok()?;
+    let (_, value) =
+        text.lines().filter_map(|line| line.split_once('=')).find(|(name, _)| name.trim() == key)?;
+    Some(value.trim().trim_matches('"').to_owned())
+}
+
+/// The SELinux options of a pod's containers give no usable label for a volume.
+#[derive(Debug, thiserror::Error)]
+enum LabelError {
+    #[error("volume {volume} is used with more than one SELinux label: {labels:?}")]
+    Mismatch { volume: String, labels: BTreeSet<String> },
+    #[error("{0:?} is not a valid SELinux label")]
+    Invalid(String),
+}
+
+impl LabelError {
+    fn problem(&self) -> SeLinuxProblem {
+        match self {
+            Self::Mismatch { .. } => SeLinuxProblem::PodMismatch,
+            Self::Invalid(_) => SeLinuxProblem::InvalidLabel,
+        }
+    }
 }
 
 /// The SELinux label that a pod asks for on a volume.
@@ -119,13 +137,19 @@ impl VolumeManager {
         }
         let is_enforced = volume.access_mode == "RWOP"
             || self.selinux.version.minor(&self.client).await? >= ALL_ACCESS_MODES_SINCE;
-        let label = volume_label(csi_volume.pod_volume.pod, csi_volume.pod_volume.name, file_label);
-        let label = label.or_else(|(problem, message)| {
-            let metric =
-                if is_enforced { SeLinuxMetric::Error(problem) } else { SeLinuxMetric::Warning(problem) };
-            self.metrics.selinux().count(metric, &volume);
-            if is_enforced { Err(Error::Invalid(message)) } else { Ok(String::new()) }
-        })?;
+
+        let label = match volume_label(csi_volume.pod_volume.pod, csi_volume.pod_volume.name, file_label) {
+            Ok(label) => label,
+            Err(error) if is_enforced => {
+                self.metrics.selinux().count(SeLinuxMetric::Error(error.problem()), &volume);
+                return Err(Error::Invalid(error.to_string()));
+            }
+            // The mount would not use the label, so the problem is only counted.
+            Err(error) => {
+                self.metrics.selinux().count(SeLinuxMetric::Warning(error.problem()), &volume);
+                String::new()
+            }
+        };
         Ok(Some(RequestedLabel { volume, label, is_enforced }))
     }
 }
@@ -139,17 +163,21 @@ fn allows_context_mount(csi_volume: &CsiPodVolume<'_>, bound: &BoundClaim) -> bo
         && !has_context_option(bound.mount_options())
 }
 
+/// Returns the abbreviation of the PV's least restrictive access mode.
 fn widest_access_mode(bound: &BoundClaim) -> &'static str {
-    let has = |name: &str| bound.spec.access_modes.iter().flatten().any(|mode| mode == name);
-    [
+    const WIDEST_FIRST: [(&str, &str); 4] = [
         ("ReadWriteMany", "RWX"),
         ("ReadOnlyMany", "ROX"),
         ("ReadWriteOnce", "RWO"),
         ("ReadWriteOncePod", "RWOP"),
-    ]
-    .into_iter()
-    .find_map(|(name, short)| has(name).then_some(short))
-    .unwrap_or_default()
+    ];
+
+    for (name, abbreviation) in WIDEST_FIRST {
+        if bound.spec.access_modes.iter().flatten().any(|mode| mode == name) {
+            return abbreviation;
+        }
+    }
+    ""
 }
 
 pub(super) fn has_context_option(options: &[String]) -> bool {
@@ -158,29 +186,34 @@ pub(super) fn has_context_option(options: &[String]) -> bool {
 
 /// Returns the file label on which the containers that mount `volume` agree. It is empty if they set no level,
 /// because the runtime then picks one.
-fn volume_label(pod: &Pod, volume: &str, file_label: &str) -> Result<String, (SeLinuxProblem, String)> {
+fn volume_label(pod: &Pod, volume: &str, file_label: &str) -> Result<String, LabelError> {
     let spec = spec_of(pod);
-    let regular = spec.containers.iter().chain(spec.init_containers.iter().flatten());
+    let pod_options = spec.security_context.as_ref().and_then(|context| context.se_linux_options.as_ref());
+    let regular =
+        crate::pod::spec::regular_containers(pod).map(|it| (&it.volume_mounts, &it.security_context));
     let ephemeral =
         spec.ephemeral_containers.iter().flatten().map(|it| (&it.volume_mounts, &it.security_context));
-    let of_pod = spec.security_context.as_ref().and_then(|context| context.se_linux_options.as_ref());
-    let labels: BTreeSet<String> = regular
-        .map(|it| (&it.volume_mounts, &it.security_context))
-        .chain(ephemeral)
-        .filter(|(mounts, _)| mounts.iter().flatten().any(|mount| mount.name == volume))
-        .filter_map(|(_, context)| context.as_ref().and_then(|it| it.se_linux_options.as_ref()).or(of_pod))
-        .map(|options| with_options(file_label, options).unwrap_or_default())
-        .collect();
+
+    let mut labels = BTreeSet::new();
+    for (mounts, context) in regular.chain(ephemeral) {
+        if !mounts.iter().flatten().any(|mount| mount.name == volume) {
+            continue;
+        }
+        let own_options = context.as_ref().and_then(|context| context.se_linux_options.as_ref());
+        if let Some(options) = own_options.or(pod_options) {
+            labels.insert(with_options(file_label, options).unwrap_or_default());
+        }
+    }
     if labels.len() > 1 {
-        let message = format!("volume {volume} is used with more than one SELinux label: {labels:?}");
-        return Err((SeLinuxProblem::PodMismatch, message));
+        return Err(LabelError::Mismatch { volume: volume.to_owned(), labels });
     }
-    let label = labels.into_iter().next().unwrap_or_default();
+
     // The label is quoted in the mount options, so that no character may end the quotes.
-    match label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.,:-".contains(&byte)) {
-        true => Ok(label),
-        false => Err((SeLinuxProblem::InvalidLabel, format!("{label:?} is not a valid SELinux label"))),
+    let label = labels.pop_first().unwrap_or_default();
+    if !label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.,:-".contains(&byte)) {
+        return Err(LabelError::Invalid(label));
     }
+    Ok(label)
 }
 
 /// Applies a container's user and level to the policy's file label. Its role and type label only the process.
@@ -189,7 +222,8 @@ fn with_options(file_label: &str, options: &SELinuxOptions) -> Option<String> {
     let default_user = parts.next()?;
     let role = parts.next()?;
     let kind = parts.next()?;
-    let [user, level] =
-        [&options.user, &options.level].map(|part| part.as_deref().filter(|part| !part.is_empty()));
-    Some(format!("{}:{role}:{kind}:{}", user.unwrap_or(default_user), level?))
+
+    let user = options.user.as_deref().filter(|user| !user.is_empty()).unwrap_or(default_user);
+    let level = options.level.as_deref().filter(|level| !level.is_empty())?;
+    Some(format!("{user}:{role}:{kind}:{level}"))
 }

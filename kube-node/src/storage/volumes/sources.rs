@@ -4,14 +4,14 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Pod, Volume};
 use kube::Client;
 
-use super::MountError;
 use super::{
+    MountError,
     certificate::{PodCertificateKey, PodCertificateManager},
-    payload::{VolumePayloadInputs, volume_references},
-    token::{ServiceAccountToken, TokenManager},
+    payload::{VolumePayloadInputs, projections, volume_references},
+    token::TokenManager,
 };
 use crate::{
-    Clock, Error, Result,
+    Clock, Result,
     pod::{downward_api::DownwardApiContext, spec::pod_ref, uid::PodUid},
     state::{objects::ReferencedObjectManager, pod_data::PodDataLimiter},
 };
@@ -57,7 +57,7 @@ impl VolumeContentFetcher {
         volume: &Volume,
         inputs: &mut VolumePayloadInputs,
     ) -> Result<(), MountError> {
-        for (index, part) in volume.projected.iter().flat_map(|p| p.sources.iter().flatten()).enumerate() {
+        for (index, part) in projections(volume).iter().enumerate() {
             let Some(source) = &part.pod_certificate else { continue };
             let key = PodCertificateKey { pod_uid: PodUid::of(pod), volume: volume.name.clone(), index };
             let credential = Box::pin(self.certificates.credential(pod, key, source)).await;
@@ -74,22 +74,21 @@ impl VolumeContentFetcher {
         inputs: &mut VolumePayloadInputs,
     ) -> Result<Option<Timestamp>, MountError> {
         let mut earliest: Option<Timestamp> = None;
-        for part in volume.projected.iter().flat_map(|p| p.sources.iter().flatten()) {
+        for part in projections(volume) {
             let Some(source) = &part.service_account_token else { continue };
-            let failed = |e: Error| {
-                MountError::Mount(format!(
-                    "SetUp failed for volume {:?} : failed to fetch token: {e}",
-                    volume.name
-                ))
-            };
-            let token = self.tokens.token(
-                pod,
-                source.audience.as_deref().unwrap_or_default(),
-                source.expiration_seconds,
-            );
-            let ServiceAccountToken { text: token, renew_at: renew, .. } = token.await.map_err(failed)?;
-            earliest = Some(earliest.map_or(renew, |r| r.min(renew)));
-            inputs.tokens.insert((volume.name.clone(), source.path.clone()), token);
+            let audience = source.audience.as_deref().unwrap_or_default();
+            let token =
+                self.tokens.token(pod, audience, source.expiration_seconds).await.map_err(|error| {
+                    let name = &volume.name;
+                    MountError::Mount(format!(
+                        "SetUp failed for volume {name:?} : failed to fetch token: {error}"
+                    ))
+                })?;
+
+            if earliest.is_none_or(|time| token.renew_at < time) {
+                earliest = Some(token.renew_at);
+            }
+            inputs.tokens.insert((volume.name.clone(), source.path.clone()), token.text);
         }
         Ok(earliest)
     }

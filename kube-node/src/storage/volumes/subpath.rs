@@ -18,7 +18,10 @@ use rustix::{
     io::Errno,
 };
 
-use crate::{host::files::make_private, seam::MountPropagation};
+use crate::{
+    host::files::{make_private, make_private_parent},
+    seam::MountPropagation,
+};
 
 /// How often path resolution is attempted while concurrent renames make it fail with `EAGAIN`.
 const MAX_OPEN_ATTEMPTS: usize = 1000;
@@ -26,7 +29,10 @@ const MAX_OPEN_ATTEMPTS: usize = 1000;
 /// Resolves the symlinks in the existing part of `sub`, if the kernel refuses one although it ends inside the volume,
 /// as an absolute one may. The result is untrusted, and must be opened with [`find`].
 pub(super) fn resolve_absolute_links(volume: &SafeDir, sub: &Path) -> Option<PathBuf> {
-    find(volume, sub).err().filter(|error| Errno::from_io_error(error) == Some(Errno::XDEV))?;
+    let is_refused = find(volume, sub).is_err_and(|error| Errno::from_io_error(&error) == Some(Errno::XDEV));
+    if !is_refused {
+        return None;
+    }
 
     let root = std::fs::read_link(proc_fd_path(volume)).ok()?;
     let (existing, resolved) =
@@ -39,14 +45,16 @@ pub(super) fn resolve_absolute_links(volume: &SafeDir, sub: &Path) -> Option<Pat
 /// Opens `sub` beneath a volume. Returns `None` if it does not exist.
 pub(super) fn find(volume: &SafeDir, sub: &Path) -> io::Result<Option<OwnedFd>> {
     let flags = O_PATH | OFlags::CLOEXEC;
-    let attempt =
-        || sys::open_beneath(volume.as_fd(), sub, flags, Mode::empty(), PathResolutionMode::LinksAndMounts);
-    let mut attempts = std::iter::repeat_with(attempt).take(MAX_OPEN_ATTEMPTS);
-    match attempts.find(|found| !matches!(found, Err(Errno::AGAIN))) {
-        Some(Err(Errno::NOENT)) => Ok(None),
-        Some(found) => Ok(Some(found?)),
-        None => Err(Errno::AGAIN.into()),
+    for _ in 0..MAX_OPEN_ATTEMPTS {
+        match sys::open_beneath(volume.as_fd(), sub, flags, Mode::empty(), PathResolutionMode::LinksAndMounts)
+        {
+            Ok(found) => return Ok(Some(found)),
+            Err(Errno::NOENT) => return Ok(None),
+            Err(Errno::AGAIN) => {}
+            Err(error) => return Err(error.into()),
+        }
     }
+    Err(Errno::AGAIN.into())
 }
 
 /// Creates the missing directories of `sub` beneath a volume, with the volume's mode and owner.
@@ -111,20 +119,20 @@ pub(super) fn bind_mount(
 /// Creates a mount point of the right type. A mount from an earlier start of the container is detached, which
 /// does not affect containers that still use it.
 fn create_mount_point(target: &Path, is_dir: bool) -> io::Result<()> {
-    let ignore_missing = |result: io::Result<()>| match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result,
-    };
     sys::detach(target)?;
-    match target.is_dir() {
-        true => ignore_missing(std::fs::remove_dir(target))?,
-        false => ignore_missing(std::fs::remove_file(target))?,
+
+    // The old mount point may be of the other type.
+    let removed = if target.is_dir() { std::fs::remove_dir(target) } else { std::fs::remove_file(target) };
+    if let Err(error) = removed
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        return Err(error);
     }
-    match is_dir {
-        true => make_private(target),
-        false => {
-            target.parent().map_or(Ok(()), make_private)?;
-            std::fs::File::create_new(target).map(drop)
-        }
+
+    if is_dir {
+        return make_private(target);
     }
+    make_private_parent(target)?;
+    std::fs::File::create_new(target)?;
+    Ok(())
 }

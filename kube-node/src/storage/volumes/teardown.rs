@@ -25,7 +25,9 @@ pub(super) fn remove_pod_dir(dirs: &PodDirs) -> Result<()> {
         remove_mount_point(&volume.join(TARGET_DIR))?;
     }
     for parent in [dirs.volume("nfs", ""), dirs.volume(LOCAL_PLUGIN, ""), dirs.legacy_mounts()] {
-        entries(&parent)?.iter().try_for_each(|path| remove_mount_point(path))?;
+        for path in entries(&parent)? {
+            remove_mount_point(&path)?;
+        }
     }
 
     SafeDir::remove_path(dirs.root()).map_err(io("remove", dirs.root()))
@@ -34,20 +36,27 @@ pub(super) fn remove_pod_dir(dirs: &PodDirs) -> Result<()> {
 /// Removes a volume's mount point, unless it holds data. That was written while the volume was not mounted, so
 /// it exists nowhere else.
 pub(super) fn remove_mount_point(path: &Path) -> Result<()> {
-    let removed = path.symlink_metadata().and_then(|meta| match meta.is_dir() {
-        true => std::fs::remove_dir(path),
-        false if meta.is_file() && meta.len() > 0 => Err(ErrorKind::DirectoryNotEmpty.into()),
-        false => std::fs::remove_file(path),
-    });
-
-    removed.or_else(|error| match error.kind() {
+    let Err(error) = remove_if_empty(path) else { return Ok(()) };
+    match error.kind() {
         ErrorKind::NotFound | ErrorKind::NotADirectory => Ok(()),
         ErrorKind::DirectoryNotEmpty => Err(Error::Failed(format!(
             "{} is not empty after unmounting: move or delete its contents",
             path.display()
         ))),
         _ => Err(io("remove", path)(error)),
-    })
+    }
+}
+
+/// Removes a directory or a file. Either fails with `DirectoryNotEmpty` if it has contents.
+fn remove_if_empty(path: &Path) -> std::io::Result<()> {
+    let meta = path.symlink_metadata()?;
+    if meta.is_dir() {
+        return std::fs::remove_dir(path);
+    }
+    if meta.is_file() && meta.len() > 0 {
+        return Err(ErrorKind::DirectoryNotEmpty.into());
+    }
+    std::fs::remove_file(path)
 }
 
 /// Removes the files that a plugin wrote at its target path and left there, unless anything is still mounted.
@@ -64,24 +73,25 @@ pub(super) fn remove_leftover_files(volume_dir: &Path) -> Result<()> {
 /// staging paths and pods' volumes do not count: they are aliases, or volumes that share an export.
 pub(super) fn check_no_mount_references(staging_path: &Path) -> Result<()> {
     // Resolving the mount point itself could hang on a dead server.
-    let parent = staging_path.parent().and_then(|dir| dir.canonicalize().ok());
-    let Some((parent, name)) = parent.zip(staging_path.file_name()) else { return Ok(()) };
+    let (Some(parent), Some(name)) = (staging_path.parent(), staging_path.file_name()) else { return Ok(()) };
+    let Ok(parent) = parent.canonicalize() else { return Ok(()) };
     let point = parent.join(name);
 
+    // The table is in creation order, so the mounts that were made from the staged one follow it.
     let table = mount_table::read().map_err(Error::io("read the mount table"))?;
     let mut later = table.iter().skip_while(|mount| mount.point != point);
     let Some(staged) = later.next() else { return Ok(()) };
-    let is_foreign = |point: &Path| !point.ends_with(name) && !is_pod_volume(point);
-    match later.find(|mount| mount.has_same_source(staged) && is_foreign(&mount.point)) {
-        Some(other) => {
-            Err(Error::Conflict(format!("the volume is still mounted at {}", other.point.display())))
+    for mount in later {
+        if mount.has_same_source(staged) && !mount.point.ends_with(name) && !is_pod_volume(&mount.point) {
+            return Err(Error::Conflict(format!("the volume is still mounted at {}", mount.point.display())));
         }
-        None => Ok(()),
     }
+    Ok(())
 }
 
+/// Returns whether a path is among the volumes or `subPath` mounts of a pod, under any root directory.
 pub(super) fn is_pod_volume(path: &Path) -> bool {
-    let parts = Vec::from_iter(path.iter().map(|part| part.to_str().unwrap_or_default()));
+    let parts: Vec<&str> = path.iter().map(|part| part.to_str().unwrap_or_default()).collect();
     parts.windows(3).any(|parts| matches!(parts, ["pods", _, "volumes" | "volume-subpaths"]))
 }
 

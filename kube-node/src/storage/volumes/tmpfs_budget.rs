@@ -133,7 +133,10 @@ fn try_divide(volumes: &BTreeMap<PathBuf, SharedTmpfs>, namespace: &str) -> io::
 }
 
 fn resize(path: &Path, bytes: u64) -> io::Result<()> {
-    let remount = |options: String| Ok(sys::remount(path, &CString::new(options)?)?);
     // The kernel wants `noswap` repeated if the volume was mounted with it.
-    remount(format!("noswap,size={bytes}")).or_else(|_: io::Error| remount(format!("size={bytes}")))
+    let resized = sys::remount(path, &CString::new(format!("noswap,size={bytes}"))?);
+    if resized.is_err() {
+        sys::remount(path, &CString::new(format!("size={bytes}"))?)?;
+    }
+    Ok(())
 }

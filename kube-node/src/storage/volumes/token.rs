@@ -1,15 +1,15 @@
 //! ServiceAccount tokens for pods, renewed before they expire.
 
-use kube_ctrl_informer::Field;
 use std::collections::HashMap;
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::{
-    authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec, TokenRequestStatus},
+    authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec},
     core::v1::{Pod, ServiceAccount},
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{Api, Client, api::PostParams};
+use kube_ctrl_informer::Field;
 use parking_lot::Mutex;
 
 use crate::{
@@ -26,8 +26,12 @@ const MAX_TTL: SignedDuration = SignedDuration::from_hours(24);
 /// The delay before a failed renewal is repeated. The old token is used until it expires.
 const RETRY_DELAY: SignedDuration = SignedDuration::from_secs(10);
 
-/// The cache key: pod UID, audience and lifetime in seconds.
-type ServiceAccountTokenKey = (PodUid, String, i64);
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct ServiceAccountTokenKey {
+    pod_uid: PodUid,
+    audience: String,
+    lifetime_seconds: i64,
+}
 
 #[derive(Clone)]
 pub(super) struct ServiceAccountToken {
@@ -58,42 +62,46 @@ impl TokenManager {
         audience: &str,
         lifetime: Option<i64>,
     ) -> Result<ServiceAccountToken> {
-        let uid = PodUid::of(pod);
-        let lifetime = lifetime.unwrap_or(DEFAULT_EXPIRATION_SECONDS);
-        let key = (uid, audience.to_owned(), lifetime);
+        let lifetime_seconds = lifetime.unwrap_or(DEFAULT_EXPIRATION_SECONDS);
+        let key = ServiceAccountTokenKey {
+            pod_uid: PodUid::of(pod),
+            audience: audience.to_owned(),
+            lifetime_seconds,
+        };
         let _guard = self.locks.lock(&key).await;
+
         let now = self.clock.now();
         let cached = self.cache.lock().get(&key).cloned();
-        if let Some(cached) = cached.as_ref().filter(|cached| cached.renew_at > now) {
+        if let Some(cached) = &cached
+            && cached.renew_at > now
+        {
             return Ok(cached.clone());
         }
 
-        let (text, expires) = match (self.request(pod, audience, lifetime).await, cached) {
+        let (text, expires) = match (self.request(pod, audience, lifetime_seconds).await, cached) {
             (Err(error), Some(cached)) if cached.expires > self.clock.now() => {
-                tracing::warn!(pod = %pod_ref(pod), %error, "failed to renew a ServiceAccount token");
+                tracing::warn!(pod = %pod_ref(pod), %error, "failed to renew a ServiceAccount token, keeping the old one");
                 return Ok(ServiceAccountToken { renew_at: self.clock.now() + RETRY_DELAY, ..cached });
             }
             (result, _) => result?,
         };
-        let token = ServiceAccountToken {
-            text,
-            expires,
-            renew_at: now + expires.duration_since(now).min(MAX_TTL).mul_f64(RENEW_AFTER),
-        };
+
+        let ttl = expires.duration_since(now).min(MAX_TTL);
+        let token = ServiceAccountToken { text, expires, renew_at: now + ttl.mul_f64(RENEW_AFTER) };
         self.cache.lock().insert(key, token.clone());
         Ok(token)
     }
 
+    /// Requests a token that is bound to the pod, and returns it with its expiry.
     async fn request(&self, pod: &Pod, audience: &str, lifetime: i64) -> Result<(String, Timestamp)> {
         let reference = pod_ref(pod);
-        let account = pod
-            .spec
-            .as_ref()
-            .and_then(|s| s.service_account_name.clone())
-            .unwrap_or_else(|| "default".to_owned());
+        let account =
+            pod.spec.as_ref().and_then(|spec| spec.service_account_name.as_deref()).unwrap_or("default");
+        let audiences = if audience.is_empty() { Vec::new() } else { vec![audience.to_owned()] };
+
         #[allow(clippy::needless_update, reason = "1.37 has a field more")]
         let spec = TokenRequestSpec {
-            audiences: Field::of(Vec::from_iter((!audience.is_empty()).then(|| audience.to_owned()))),
+            audiences: Field::of(audiences),
             expiration_seconds: Some(lifetime),
             bound_object_ref: Some(BoundObjectReference {
                 api_version: Some("v1".to_owned()),
@@ -106,18 +114,19 @@ impl TokenManager {
         let request = TokenRequest { spec: Field::of(spec), ..TokenRequest::default() };
         let api: Api<ServiceAccount> = Api::namespaced(self.client.clone(), &reference.namespace);
         let response: TokenRequest =
-            api.create_subresource("token", &account, &PostParams::default(), &request).await?;
-        let issued = |status: TokenRequestStatus| {
-            Some((status.token.given()?.clone(), Option::<&Time>::from(&status.expiration_timestamp)?.0))
-        };
-        response
-            .status
-            .and_then(issued)
-            .ok_or_else(|| Error::Failed("the API server returned no token".to_owned()))
+            api.create_subresource("token", account, &PostParams::default(), &request).await?;
+
+        if let Some(status) = &response.status
+            && let Some(token) = status.token.given()
+            && let Some(Time(expires)) = Option::<&Time>::from(&status.expiration_timestamp)
+        {
+            return Ok((token.clone(), *expires));
+        }
+        Err(Error::Failed("the API server returned no token".to_owned()))
     }
 
     /// Drops the cached tokens of a pod.
     pub(super) fn forget(&self, uid: &str) {
-        self.cache.lock().retain(|(pod, ..), _| pod.as_str() != uid);
+        self.cache.lock().retain(|key, _| key.pod_uid.as_str() != uid);
     }
 }

@@ -23,7 +23,11 @@ use tokio::sync::watch;
 use super::{manager::io, reserve, vol_data::sha256_hex};
 use crate::{
     Config, Error, PodFilesMode, Result,
-    host::{availability::are_on_same_filesystem, blocking::blocking, files::make_private},
+    host::{
+        availability::are_on_same_filesystem,
+        blocking::blocking,
+        files::{make_private, readable_entries},
+    },
     pod::quantity,
 };
 
@@ -104,15 +108,21 @@ impl LocalVolumeTracker {
 
     /// Returns the volumes, and forgets those that were deleted. Does blocking I/O.
     pub(crate) fn existing(&self) -> Vec<TrackedVolume> {
-        let mut volumes = Vec::from_iter(self.volumes.lock().values().cloned());
-        let is_deleted = |volume: &mut TrackedVolume| {
-            volume.path.metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound)
-        };
-        for deleted in volumes.extract_if(.., is_deleted) {
-            self.volumes.lock().remove(&deleted.name);
-            let _retried_at_next_start = fs::remove_file(self.record_path(&deleted));
+        // Work on a copy, so that the lock is not held during I/O.
+        let tracked: Vec<TrackedVolume> = self.volumes.lock().values().cloned().collect();
+
+        let mut existing = Vec::with_capacity(tracked.len());
+        for volume in tracked {
+            let is_deleted = volume.path.metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound);
+            if is_deleted {
+                self.volumes.lock().remove(&volume.name);
+                // A record that stays is read and removed again after the next start.
+                let _ = fs::remove_file(self.record_path(&volume));
+            } else {
+                existing.push(volume);
+            }
         }
-        volumes
+        existing
     }
 
     /// Adds or updates a volume, unless it is on another disk. A full disk loses only the record.
@@ -120,7 +130,7 @@ impl LocalVolumeTracker {
         let tracker = self.clone();
         let name = volume.name.clone();
         if let Err(error) = blocking(move || tracker.record(&volume)).await {
-            tracing::warn!(volume = name, %error, "failed to record a local volume");
+            tracing::warn!(volume = name, %error, "failed to record a local volume, so a restart may forget it");
         }
     }
 
@@ -152,9 +162,14 @@ impl LocalVolumeTracker {
 
     /// Sets disk space aside, if the node has volumes and they do not fill the disk yet.
     pub(crate) async fn fill_reserve(&self) {
-        if self.is_empty() || self.shortage().is_some() || self.has_reserve.swap(true, Ordering::Relaxed) {
+        if self.is_empty() || self.shortage().is_some() {
             return;
         }
+        let was_filled = self.has_reserve.swap(true, Ordering::Relaxed);
+        if was_filled {
+            return;
+        }
+
         let root_dir = Arc::clone(&self.root_dir);
         if let Err(error) =
             blocking(move || reserve::fill(&root_dir).map_err(io("reserve space in", &root_dir))).await
@@ -243,9 +258,9 @@ pub(crate) fn capacity_bytes(spec: &PersistentVolumeSpec) -> u64 {
     u64::try_from(capacity.map_or(0, quantity::value)).unwrap_or(0)
 }
 
+/// Skips the records that cannot be read. The next mount of such a volume writes its record again.
 fn read_records(dir: &Path) -> BTreeMap<String, TrackedVolume> {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    let texts = entries.filter_map(|entry| fs::read(entry.path()).ok());
+    let texts = readable_entries(dir).filter_map(|entry| fs::read(entry.path()).ok());
     let volumes = texts.filter_map(|text| serde_json::from_slice::<TrackedVolume>(&text).ok());
     volumes.map(|volume| (volume.name.clone(), volume)).collect()
 }

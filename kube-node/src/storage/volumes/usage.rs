@@ -1,12 +1,13 @@
 //! Locates a pod's volumes for disk usage measurement, and queries CSI volume stats.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use k8s_openapi::api::core::v1::{Pod, Volume};
 
 use super::{PodDirs, StoragePlugins, dir_names::volume_name, host::LOCAL_PLUGIN, vol_data};
 use crate::{
-    host::blocking::blocking,
+    Result,
+    host::{blocking::blocking, files::readable_entries},
     seam::{VolumeRef, VolumeStats},
 };
 
@@ -18,18 +19,28 @@ const UNMEASURED_PLUGINS: [&str; 2] = ["kubernetes.io~csi", "kubernetes.io~nfs"]
 
 /// Returns the names and paths of the pod's volumes whose usage the kubelet measures itself.
 pub(crate) fn measured_volume_paths(dirs: &PodDirs) -> Vec<(String, PathBuf)> {
-    let entries = |path: &Path| std::fs::read_dir(path).into_iter().flatten().flatten();
-    let plugin_dirs = entries(&dirs.volumes())
-        .filter(|plugin_dir| !UNMEASURED_PLUGINS.iter().any(|name| plugin_dir.file_name() == *name));
-    let volumes = plugin_dirs.flat_map(|plugin_dir| entries(&plugin_dir.path()));
-    let named = volumes.filter_map(|volume| {
-        let name = match volume.path().starts_with(dirs.volume(LOCAL_PLUGIN, "")) {
-            true => volume_name(dirs, &volume.file_name()),
-            false => volume.file_name().into_string().ok()?,
-        };
-        Some((name, volume.path()))
-    });
-    named.filter(|(name, _)| !name.starts_with('.')).collect()
+    let mut volumes = Vec::new();
+    for plugin_dir in readable_entries(&dirs.volumes()) {
+        if UNMEASURED_PLUGINS.iter().any(|name| plugin_dir.file_name() == *name) {
+            continue;
+        }
+
+        let plugin_dir = plugin_dir.path();
+        let is_named_after_pv = plugin_dir == dirs.volume(LOCAL_PLUGIN, "");
+        for volume in readable_entries(&plugin_dir) {
+            let name = if is_named_after_pv {
+                volume_name(dirs, &volume.file_name())
+            } else {
+                let Ok(name) = volume.file_name().into_string() else { continue };
+                name
+            };
+            // A directory whose name starts with a dot is still being created.
+            if !name.starts_with('.') {
+                volumes.push((name, volume.path()));
+            }
+        }
+    }
+    volumes
 }
 
 /// Returns whether a volume counts towards the pod's ephemeral storage usage.
@@ -41,30 +52,46 @@ pub(crate) fn is_ephemeral_storage(volume: &Volume) -> bool {
 
 /// Returns the paths of the volumes that count towards the pod's ephemeral storage usage.
 pub(crate) fn ephemeral_volume_paths(pod: &Pod, dirs: &PodDirs) -> Vec<PathBuf> {
-    let plugin = |volume: &Volume| if volume.config_map.is_some() { "configmap" } else { "empty-dir" };
-    let volumes = super::used_volumes(pod).filter(|volume| is_ephemeral_storage(volume));
-    volumes.map(|volume| dirs.volume(plugin(volume), &volume.name)).collect()
+    super::used_volumes(pod)
+        .filter(|volume| is_ephemeral_storage(volume))
+        .map(|volume| {
+            let plugin = if volume.config_map.is_some() { "configmap" } else { "empty-dir" };
+            dirs.volume(plugin, &volume.name)
+        })
+        .collect()
 }
 
 /// Returns the stats of a pod's CSI volumes by name. A volume whose driver fails or times out is omitted.
 pub(crate) async fn csi_volume_stats(plugins: &StoragePlugins, dirs: &PodDirs) -> Vec<(String, VolumeStats)> {
     let dirs = dirs.clone();
-    let list = move || {
-        let name = |dir: &Path| volume_name(&dirs, dir.file_name().unwrap_or_default());
-        Ok(Vec::from_iter(
-            vol_data::in_pod(&dirs.volumes())?.into_iter().map(|found| (name(&found.0), found)),
-        ))
-    };
-    let recorded = blocking(list).await.unwrap_or_default();
-    let query = |(name, (dir, vol_data)): (String, (PathBuf, vol_data::CsiVolumeData))| async move {
-        let driver = plugins.get(&vol_data.driver_name).ok()?;
-        let target = dir.join(vol_data::TARGET_DIR);
-        let volume = VolumeRef { id: vol_data.volume_handle, ..VolumeRef::default() };
-        let stats =
-            tokio::time::timeout(STATS_TIMEOUT, driver.plugin.stats(&volume, &target)).await.ok()?.ok()?;
-        Some((name, stats))
-    };
-    futures::future::join_all(recorded.into_iter().map(query)).await.into_iter().flatten().collect()
+    let volumes = blocking(move || recorded_csi_volumes(&dirs)).await.unwrap_or_default();
+    let queries = volumes.into_iter().map(|volume| query_stats(plugins, volume));
+    futures::future::join_all(queries).await.into_iter().flatten().collect()
+}
+
+struct RecordedCsiVolume {
+    /// The volume's name in the pod.
+    name: String,
+    target: PathBuf,
+    vol_data: vol_data::CsiVolumeData,
+}
+
+fn recorded_csi_volumes(dirs: &PodDirs) -> Result<Vec<RecordedCsiVolume>> {
+    let volumes = vol_data::in_pod(&dirs.volumes())?.into_iter().map(|(dir, vol_data)| RecordedCsiVolume {
+        name: volume_name(dirs, dir.file_name().unwrap_or_default()),
+        target: dir.join(vol_data::TARGET_DIR),
+        vol_data,
+    });
+    Ok(volumes.collect())
+}
+
+async fn query_stats(plugins: &StoragePlugins, recorded: RecordedCsiVolume) -> Option<(String, VolumeStats)> {
+    let RecordedCsiVolume { name, target, vol_data } = recorded;
+    let driver = plugins.get(&vol_data.driver_name).ok()?;
+    let volume = VolumeRef { id: vol_data.volume_handle, ..VolumeRef::default() };
+    let stats =
+        tokio::time::timeout(STATS_TIMEOUT, driver.plugin.stats(&volume, &target)).await.ok()?.ok()?;
+    Some((name, stats))
 }
 
 #[cfg(test)]

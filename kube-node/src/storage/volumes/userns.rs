@@ -45,19 +45,24 @@ pub(super) fn allocate(dirs: &PodDirs) -> Result<IdRange> {
     if let Some(range) = read(dirs)? {
         return Ok(range);
     }
-    let others: Vec<Option<IdRange>> = dirs
-        .others()
-        .filter(|other| other.root().is_dir())
-        .map(|other| read(&other))
-        .collect::<Result<_>>()?;
-    let subordinate = ["/etc/subuid", "/etc/subgid"]
-        .map(|file| std::fs::read_to_string(file).unwrap_or_default())
-        .join("\n");
+
+    let mut taken = Vec::new();
+    for other in dirs.others().filter(|other| other.root().is_dir()) {
+        if let Some(range) = read(&other)? {
+            taken.push(range);
+        }
+    }
+
+    // A host without these files has no subordinate IDs.
+    let subuid = std::fs::read_to_string("/etc/subuid").unwrap_or_default();
+    let subgid = std::fs::read_to_string("/etc/subgid").unwrap_or_default();
+    let subordinate = format!("{subuid}\n{subgid}");
+
     let skipped = BuildHasherDefault::<DefaultHasher>::default().hash_one(dirs.root()) % START_OFFSET_RANGES;
-    let range = find_free_range(&subordinate, others.into_iter().flatten(), skipped as usize);
-    let range = range.ok_or_else(|| {
-        Error::Failed("could not find an empty slot to allocate a user namespace".to_owned())
-    })?;
+    let Some(range) = find_free_range(&subordinate, taken.into_iter(), skipped as usize) else {
+        return Err(Error::Failed("could not find an empty slot to allocate a user namespace".to_owned()));
+    };
+
     let mapping = [UserNamespaceIdMapping { host_id: range.host_id, container_id: 0, length: range.length }];
     let record = UserNamespaceRecord { uid_mappings: mapping, gid_mappings: mapping };
     files::write_json(&path(dirs), &record).map_err(io("write", &path(dirs)))?;
@@ -67,7 +72,17 @@ pub(super) fn allocate(dirs: &PodDirs) -> Result<IdRange> {
 /// Returns the range by which the kubelet must shift file owners in memory-backed volumes itself, on kernels
 /// without idmapped mounts for tmpfs.
 pub(super) fn shift_in_memory(users: Option<IdRange>) -> Option<IdRange> {
-    users.filter(|_| KernelVersion::running() < KernelVersion(6, 3))
+    const IDMAPPED_TMPFS_SINCE: KernelVersion = KernelVersion(6, 3);
+
+    if users.is_some() && KernelVersion::running() < IDMAPPED_TMPFS_SINCE { users } else { None }
+}
+
+/// Applies the result of [`shift_in_memory`] to an ID. Returns `None` if the ID is outside the range.
+pub(super) fn shifted(id: u32, shift: Option<IdRange>) -> Option<u32> {
+    match shift {
+        Some(range) => range.map_to_host(id),
+        None => Some(id),
+    }
 }
 
 fn path(dirs: &PodDirs) -> PathBuf {
@@ -90,22 +105,41 @@ fn find_free_range(
     pods: impl Iterator<Item = IdRange>,
     skipped: usize,
 ) -> Option<IdRange> {
-    let entry = |line: &str| {
-        let [name, first, count] = line.trim().split(':').collect::<Vec<_>>()[..] else { return None };
-        let first: u64 = first.parse().ok()?;
-        Some((name == SUBID_USER, first..first.checked_add(count.parse().ok()?)?))
-    };
-    let (own, others): (Vec<_>, Vec<_>) =
-        subordinate.lines().filter_map(entry).partition(|(is_own, _)| *is_own);
-    let pods = pods.map(|pod| u64::from(pod.host_id)..u64::from(pod.host_id) + u64::from(pod.length));
-    let taken: Vec<Range<u64>> = others.into_iter().map(|(_, ids)| ids).chain(pods).collect();
+    let mut own = None;
+    let mut taken = Vec::new();
+    for (user, ids) in subordinate.lines().filter_map(parse_subordinate_ids) {
+        if user != SUBID_USER {
+            taken.push(ids);
+        } else if own.is_none() {
+            own = Some(ids);
+        }
+    }
+    for pod in pods {
+        let start = u64::from(pod.host_id);
+        taken.push(start..start + u64::from(pod.length));
+    }
+
+    // A range must lie above the host's own IDs, and within 32 bits.
     let length = u64::from(IDS_PER_POD);
-    let all = 0..u64::from(u32::MAX);
-    let Range { start, end } = own.into_iter().next().map_or(all.clone(), |(_, ids)| ids);
-    let is_free = |first: &u64| taken.iter().all(|ids| ids.end <= *first || first + length <= ids.start);
-    let starts = (start.max(length)..=end.min(all.end).checked_sub(length)?).step_by(IDS_PER_POD as usize);
-    let first = starts.clone().skip(skipped).chain(starts.take(skipped)).find(is_free)?;
-    Some(IdRange::new(u32::try_from(first).ok()?, IDS_PER_POD))
+    let limit = u64::from(u32::MAX);
+    let pool = own.unwrap_or(0..limit);
+    let first_start = pool.start.max(length);
+    let last_start = pool.end.min(limit).checked_sub(length)?;
+
+    let starts = (first_start..=last_start).step_by(IDS_PER_POD as usize);
+    let mut candidates = starts.clone().skip(skipped).chain(starts.take(skipped));
+    let start =
+        candidates.find(|&start| taken.iter().all(|ids| ids.end <= start || start + length <= ids.start))?;
+    Some(IdRange::new(u32::try_from(start).ok()?, IDS_PER_POD))
+}
+
+/// Parses a line `USER:FIRST:COUNT` of subuid(5).
+fn parse_subordinate_ids(line: &str) -> Option<(&str, Range<u64>)> {
+    let (user, ids) = line.trim().split_once(':')?;
+    let (first, count) = ids.split_once(':')?;
+    let first: u64 = first.parse().ok()?;
+    let count: u64 = count.parse().ok()?;
+    Some((user, first..first.checked_add(count)?))
 }
 
 #[cfg(test)]

@@ -104,11 +104,13 @@ impl CsiVolumeData {
         let spec_vol_id = dir.file_name().map(|name| name.to_string_lossy().into_owned());
         let record = CsiVolumeRecord { spec_vol_id, published, ..self.record(selinux_label) };
 
+        let Err(error) = record.write(dir) else { return Ok(()) };
+
         // An earlier release's record is enough if the disk is too full to update it.
-        record.write(dir).or_else(|error| match CsiVolumeRecord::read(dir) {
+        match CsiVolumeRecord::read(dir) {
             Ok(Some(old)) if old.vol_data == *self && old.selinux_label == selinux_label => Ok(()),
             _ => Err(error),
-        })
+        }
     }
 
     pub(super) fn is_inline(&self) -> bool {
@@ -162,6 +164,7 @@ pub(super) fn selinux_label(dir: &Path) -> Result<Option<String>> {
     Ok(CsiVolumeRecord::read(dir)?.map(|record| record.selinux_label))
 }
 
+/// Returns the state that is recorded in `dir`. If that is unknown, the volume may be published.
 pub(super) fn publish_state(dir: &Path) -> Published {
     let record = CsiVolumeRecord::read(dir).ok().flatten();
     record.and_then(|record| record.published).unwrap_or(Published::Possibly)
@@ -192,15 +195,20 @@ pub(super) fn entries(dir: &Path) -> Result<Vec<PathBuf>> {
 pub(super) fn in_pod(volumes: &Path) -> Result<Vec<(PathBuf, CsiVolumeData)>> {
     let mut found = Vec::new();
     for dir in entries(&volumes.join("kubernetes.io~csi"))? {
-        found.extend(CsiVolumeData::read(&dir)?.map(|vol_data| (dir, vol_data)));
+        if let Some(vol_data) = CsiVolumeData::read(&dir)? {
+            found.push((dir, vol_data));
+        }
     }
     Ok(found)
 }
 
 /// Returns the CSI volumes recorded for all pods.
 pub(super) fn in_pods(root: &Path) -> Result<Vec<(PathBuf, CsiVolumeData)>> {
-    let pods = entries(&root.join("pods"))?.into_iter().map(|pod| in_pod(&pod.join("volumes")));
-    Ok(pods.collect::<Result<Vec<_>>>()?.concat())
+    let mut found = Vec::new();
+    for pod in entries(&root.join("pods"))? {
+        found.extend(in_pod(&pod.join("volumes"))?);
+    }
+    Ok(found)
 }
 
 /// Returns the persistent CSI volumes that any pod uses.
@@ -225,7 +233,9 @@ pub(super) fn staged(root: &Path) -> Result<Vec<StagedVolume>> {
     let mut found = Vec::new();
     for driver in entries(&staging_root(root))? {
         for dir in entries(&driver)? {
-            found.extend(CsiVolumeData::read(&dir)?.map(|vol_data| StagedVolume { vol_data, dir }));
+            if let Some(vol_data) = CsiVolumeData::read(&dir)? {
+                found.push(StagedVolume { vol_data, dir });
+            }
         }
     }
     Ok(found)

@@ -67,13 +67,16 @@ async fn update_periodically(
 }
 
 async fn update(plugin: &dyn StoragePlugin, csi_node: &CsiNodeInfoManager) {
-    let updated =
-        async { csi_node.set_max_volumes(plugin.name(), plugin.node_info().await?.max_volumes).await };
-    if let Err(error) = updated.await {
-        tracing::warn!(driver = plugin.name(), %error, "failed to update the volume limit");
+    let updated = match plugin.node_info().await {
+        Ok(info) => csi_node.set_max_volumes(plugin.name(), info.max_volumes).await,
+        Err(error) => Err(error),
+    };
+    if let Err(error) = updated {
+        tracing::warn!(driver = plugin.name(), %error, "failed to update the volume limit, retrying later");
     }
 }
 
+/// Returns the interval at which a driver's limit is updated, or `None` if the limit is fixed.
 pub(super) fn update_period(spec: &CSIDriverSpec) -> Option<Duration> {
     let seconds = u64::try_from(spec.node_allocatable_update_period_seconds?).ok();
     seconds.filter(|seconds| *seconds > 0).map(Duration::from_secs)
@@ -81,11 +84,14 @@ pub(super) fn update_period(spec: &CSIDriverSpec) -> Option<Duration> {
 
 /// Returns the error that fails a pod, if the driver has refused this attachment because the node is full.
 pub(super) fn exhaustion_error(attachment: &VolumeAttachment) -> Option<Error> {
-    let status = attachment.status.as_ref().filter(|status| !status.attached)?;
+    let status = attachment.status.as_ref()?;
     let error = status.attach_error.as_ref()?;
+    if status.attached || error.error_code != Some(tonic::Code::ResourceExhausted.into()) {
+        return None;
+    }
+
     let reason = error.message.clone().unwrap_or_default();
-    (error.error_code == Some(tonic::Code::ResourceExhausted.into()))
-        .then_some(Error::Unavailable { what: ATTACHMENT_CAPACITY, reason })
+    Some(Error::Unavailable { what: ATTACHMENT_CAPACITY, reason })
 }
 
 /// Returns whether an error comes from [`exhaustion_error`].

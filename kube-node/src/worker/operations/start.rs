@@ -33,7 +33,7 @@ use crate::{
     resources::{cgroups::unenforced_limits, container_manager::check_runtime_support},
     seam::{ContainerConfig, ContainerId, ImageStatus, Mount},
     state::{events::Level, pod_data::PodData},
-    storage::volumes::{PodDirs, container_devices, container_mounts, propagation_warning},
+    storage::volumes::{HostsFileInputs, PodDirs, container_devices, container_mounts, propagation_warning},
 };
 
 /// The number of copies of a container's environment and arguments that the kubelet and its runtime make.
@@ -281,7 +281,8 @@ async fn resolve_mounts(
     let ips = snapshot.ips();
     let domain = config.cluster_domain.clone();
     let resolved = blocking(move || {
-        let mounts = container_mounts(&pod, &container, attempt, &mounted, &dirs, (&ips, &domain), &envs)?;
+        let hosts = HostsFileInputs { ips: &ips, cluster_domain: &domain };
+        let mounts = container_mounts(&pod, &container, attempt, &mounted, &dirs, hosts, &envs)?;
         let warnings: Vec<String> = mounts.iter().filter_map(propagation_warning).collect();
         Ok((mounts, warnings))
     });

@@ -62,12 +62,18 @@ fn generate_p521() -> Result<GeneratedKey> {
     let key = SigningKey::from_slice(&scalar).map_err(failed)?;
     let algorithm = sequence(&[&oid(EC_PUBLIC_KEY), &oid(SECP521R1)]);
     let point = bit_string(key.verifying_key().to_sec1_point(false).as_bytes());
+
+    // The request is a `CertificationRequest` of RFC 2986.
+    let empty_subject = sequence(&[]);
+    let public_key_info = sequence(&[&algorithm, &point]);
     let no_attributes =
         construct_der(|der| der.write_tagged_implicit(Tag::context(0), |der| der.write_set_of(|_| ())));
-    let info = sequence(&[&version(0), &sequence(&[]), &sequence(&[&algorithm, &point]), &no_attributes]);
+    let info = sequence(&[&version(0), &empty_subject, &public_key_info, &no_attributes]);
     let signature: Signature = key.try_sign(&info).map_err(failed)?;
-    let stub =
-        sequence(&[&info, &sequence(&[&oid(ECDSA_WITH_SHA512)]), &bit_string(signature.to_der().as_bytes())]);
+    let signature_algorithm = sequence(&[&oid(ECDSA_WITH_SHA512)]);
+    let stub = sequence(&[&info, &signature_algorithm, &bit_string(signature.to_der().as_bytes())]);
+
+    // The key is an `ECPrivateKey` of RFC 5915.
     let public_key = construct_der(|der| der.write_tagged(Tag::context(1), |der| der.write_der(&point)));
     let sec1 = sequence(&[&version(1), &octet_string(&scalar), &public_key]);
     Ok(GeneratedKey { pkcs8: pkcs8(&algorithm, &sec1), stub })
@@ -78,7 +84,13 @@ fn pkcs8(algorithm: &[u8], key: &[u8]) -> Vec<u8> {
 }
 
 fn sequence(fields: &[&[u8]]) -> Vec<u8> {
-    construct_der(|der| der.write_sequence(|der| fields.iter().for_each(|field| der.next().write_der(field))))
+    construct_der(|der| {
+        der.write_sequence(|der| {
+            for field in fields {
+                der.next().write_der(field);
+            }
+        })
+    })
 }
 
 fn version(number: u8) -> Vec<u8> {
@@ -100,11 +112,14 @@ fn octet_string(bytes: &[u8]) -> Vec<u8> {
 /// Converts a key to PKCS #8 v1, which OpenSSL and Java can read. `ring` writes Ed25519 keys as v2, with the
 /// public key after the seed.
 fn to_pkcs8_v1(key: Vec<u8>) -> Vec<u8> {
-    match key.get(2..48) {
-        Some([0x02, 0x01, 0x01, algorithm_and_seed @ ..]) => {
-            [&[0x30, 0x2e, 0x02, 0x01, 0x00], algorithm_and_seed].concat()
-        }
-        _ => key,
+    /// The position of the version, the algorithm and the seed in an Ed25519 key.
+    const V1_FIELDS: std::ops::Range<usize> = 2..48;
+    /// The version field of v2, which is the INTEGER 1.
+    const V2_VERSION: &[u8] = &[0x02, 0x01, 0x01];
+
+    match key.get(V1_FIELDS).and_then(|fields| fields.strip_prefix(V2_VERSION)) {
+        Some(algorithm_and_seed) => sequence(&[&version(0), algorithm_and_seed]),
+        None => key,
     }
 }
 

@@ -41,17 +41,32 @@ fn random_prime<const LIMBS: usize>() -> Result<Uint<LIMBS>> {
 
 /// Encodes the key of two primes. Returns `None` in the rare case that the public exponent has no inverse.
 fn private_key(p: &U4096, q: &U4096) -> Option<Vec<u8>> {
-    let modulus = |n: U4096| -> Option<NonZero<U4096>> { n.to_nz().into() };
-    let inverse = |n: &U4096, of: U4096| -> Option<U4096> { n.invert_mod(&modulus(of)?).into() };
-    let [p_order, q_order] = [p, q].map(|prime| prime.wrapping_sub(&U4096::ONE));
-    let d = inverse(&PUBLIC_EXPONENT, p_order.wrapping_mul(&q_order))?;
-    let dp = d.rem(&modulus(p_order)?);
-    let dq = d.rem(&modulus(q_order)?);
+    let p_order = p.wrapping_sub(&U4096::ONE);
+    let q_order = q.wrapping_sub(&U4096::ONE);
+
+    // The names and the order of the fields are those of RFC 8017, appendix A.1.2.
     let version = U4096::ZERO;
-    let fields = [version, p.wrapping_mul(q), PUBLIC_EXPONENT, d, *p, *q, dp, dq, inverse(q, *p)?];
+    let modulus = p.wrapping_mul(q);
+    let private_exponent = inverse(&PUBLIC_EXPONENT, p_order.wrapping_mul(&q_order))?;
+    let exponent1 = private_exponent.rem(&non_zero(p_order)?);
+    let exponent2 = private_exponent.rem(&non_zero(q_order)?);
+    let coefficient = inverse(q, *p)?;
+    let fields =
+        [version, modulus, PUBLIC_EXPONENT, private_exponent, *p, *q, exponent1, exponent2, coefficient];
+
     Some(yasna::construct_der(|der| {
         der.write_sequence(|der| {
-            fields.iter().for_each(|field| der.next().write_bigint_bytes(&field.to_be_bytes(), true))
+            for field in &fields {
+                der.next().write_bigint_bytes(&field.to_be_bytes(), true);
+            }
         })
     }))
+}
+
+fn inverse(number: &U4096, modulus: U4096) -> Option<U4096> {
+    number.invert_mod(&non_zero(modulus)?).into()
+}
+
+fn non_zero(number: U4096) -> Option<NonZero<U4096>> {
+    number.to_nz().into()
 }

@@ -10,7 +10,7 @@ use rustix::{fs::FallocateFlags, io::Errno};
 
 use crate::{
     Error, Result,
-    host::{blocking::blocking, files::make_private},
+    host::{blocking::blocking, files::make_private_parent},
     storage::volumes::{
         filesystem::{self, run},
         manager::io,
@@ -29,34 +29,43 @@ pub(super) fn round_up_size(bytes: u64) -> Result<u64> {
 }
 
 /// Creates an image atomically, and formats it if a filesystem type is given.
-pub(super) async fn create(path: PathBuf, bytes: u64, fs_type: Option<&String>) -> Result<()> {
+pub(super) async fn create(path: PathBuf, bytes: u64, fs_type: Option<&str>) -> Result<()> {
     // The temporary file's name starts with a dot, which no volume name can.
     let temp_path = path.with_file_name(format!(".{}", path.file_name().unwrap_or_default().display()));
-    let result = async {
-        let file = temp_path.clone();
-        blocking(move || create_blank(&file, bytes).map_err(io("allocate", &file))).await?;
-        if let Some(fs_type) = fs_type {
-            filesystem::format(&temp_path, fs_type).await?;
-        }
-        let file = temp_path.clone();
-        blocking(move || commit(&file, &path).map_err(io("create", &path))).await
-    };
-    let result = result.await;
+    let result = create_through(&temp_path, path, bytes, fs_type).await;
     if result.is_err() {
-        let _unless_absent = tokio::fs::remove_file(&temp_path).await;
+        // The failure may have come before the file was created.
+        let _ = tokio::fs::remove_file(&temp_path).await;
     }
     result
 }
 
-fn create_blank(path: &Path, bytes: u64) -> std::io::Result<()> {
-    path.parent().map_or(Ok(()), make_private)?;
-    allocate(&File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?, bytes)
+async fn create_through(temp_path: &Path, path: PathBuf, bytes: u64, fs_type: Option<&str>) -> Result<()> {
+    let file = temp_path.to_owned();
+    blocking(move || create_blank(&file, bytes).map_err(io("allocate", &file))).await?;
+
+    if let Some(fs_type) = fs_type {
+        filesystem::format(temp_path, fs_type).await?;
+    }
+
+    let file = temp_path.to_owned();
+    blocking(move || commit(&file, &path).map_err(io("create", &path))).await
 }
 
+fn create_blank(path: &Path, bytes: u64) -> std::io::Result<()> {
+    make_private_parent(path)?;
+    let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+    allocate(&file, bytes)
+}
+
+/// Renames a finished image, such that a crash leaves either all of it or none at `path`.
 fn commit(temp_path: &Path, path: &Path) -> std::io::Result<()> {
     File::open(temp_path)?.sync_all()?;
     fs::rename(temp_path, path)?;
-    path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
+    if let Some(dir) = path.parent() {
+        File::open(dir)?.sync_all()?;
+    }
+    Ok(())
 }
 
 /// Preallocates the blocks, so that a full disk fails here and not during a pod's write. A size that cannot
@@ -102,19 +111,21 @@ pub(super) async fn detach(image: &Path) -> Result<()> {
 pub(super) async fn grow(image: &Path, current_size: u64, bytes: u64, mounted: Option<&Path>) -> Result<()> {
     let file = image.to_owned();
     let bytes = round_up_size(bytes)?.max(current_size);
-    let grow = move || {
-        File::options()
-            .write(true)
-            .open(&file)
-            .and_then(|open| allocate(&open, bytes))
-            .map_err(io("grow", &file))
-    };
-    blocking(grow).await?;
-    let device = loop_devices(image)
-        .await?
-        .pop()
-        .ok_or_else(|| Error::Conflict("the volume is not staged".to_owned()))?;
+    blocking(move || {
+        let opened = File::options().write(true).open(&file).map_err(io("grow", &file))?;
+        allocate(&opened, bytes).map_err(io("grow", &file))
+    })
+    .await?;
+
+    let device = loop_devices(image).await?.pop().ok_or_else(not_staged)?;
     run("losetup", &["--set-capacity"], &[device.as_os_str()]).await?;
-    let Some(mounted) = mounted else { return Ok(()) };
-    filesystem::grow(&device, mounted).await
+
+    if let Some(mounted) = mounted {
+        filesystem::grow(&device, mounted).await?;
+    }
+    Ok(())
+}
+
+pub(super) fn not_staged() -> Error {
+    Error::Conflict("the volume is not staged".to_owned())
 }

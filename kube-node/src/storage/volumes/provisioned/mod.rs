@@ -168,16 +168,20 @@ impl LocalVolumes {
 
 /// Returns the image size for a create request, or 0 for a directory volume.
 fn requested_size(volume: &NewVolume) -> Result<u64> {
-    let unknown = |key: &&String| *key != "sized" && !key.starts_with("csi.storage.k8s.io/");
-    if let Some(key) = volume.parameters.keys().find(unknown) {
-        return Err(Error::Invalid(format!("unknown parameter {key:?}")));
+    for key in volume.parameters.keys() {
+        if key != "sized" && !key.starts_with("csi.storage.k8s.io/") {
+            return Err(Error::Invalid(format!("unknown parameter {key:?}")));
+        }
     }
+
     let is_sized = volume.bytes > 0 && volume.parameters.get("sized").is_none_or(|sized| sized != "false");
-    match (is_sized, volume.block) {
-        (true, _) => image::round_up_size(volume.bytes),
-        (false, true) => Err(Error::Invalid("a raw block volume needs a size".to_owned())),
-        (false, false) => Ok(0),
+    if is_sized {
+        return image::round_up_size(volume.bytes);
     }
+    if volume.block {
+        return Err(Error::Invalid("a raw block volume needs a size".to_owned()));
+    }
+    Ok(0)
 }
 
 #[async_trait]
@@ -187,22 +191,31 @@ impl VolumeProvisioner for LocalVolumes {
         let bytes = requested_size(volume)?;
         let _guard = self.locks.lock(name).await;
         match self.capacity(name).await {
-            Ok(existing) if existing >= bytes && (existing == 0) == (bytes == 0) => return Ok(existing),
             Ok(existing) => {
+                // A repeated request succeeds, but a directory cannot stand in for an image or the reverse.
+                let is_same_kind = (existing == 0) == (bytes == 0);
+                if is_same_kind && existing >= bytes {
+                    return Ok(existing);
+                }
                 return Err(Error::Conflict(format!(
                     "volume {name:?} exists, with a size of {existing} bytes"
                 )));
             }
-            Err(error) if !error.is_not_found() => return Err(error),
-            Err(_) if bytes == 0 => drop(self.folders.make(name).await?),
-            Err(_) => {
-                self.folders.record(name).await?;
-                let fs_type = (!volume.block).then_some(&volume.fs_type);
-                if let Err(error) = image::create(self.path(name)?, bytes, fs_type).await {
-                    let _harmless_if_left = self.folders.remove_if_volume(name).await;
-                    return Err(error);
-                }
-            }
+            Err(error) if error.is_not_found() => {}
+            Err(error) => return Err(error),
+        }
+
+        if bytes == 0 {
+            self.folders.make(name).await?;
+            return Ok(0);
+        }
+
+        self.folders.record(name).await?;
+        let fs_type = if volume.block { None } else { Some(volume.fs_type.as_str()) };
+        if let Err(error) = image::create(self.path(name)?, bytes, fs_type).await {
+            // A record that cannot be removed is harmless.
+            let _ = self.folders.remove_if_volume(name).await;
+            return Err(error);
         }
         Ok(bytes)
     }

@@ -31,14 +31,15 @@ impl StoragePlugin for LocalVolumes {
 
     async fn stage(&self, request: &StageVolume) -> Result<()> {
         let _guard = self.locks.lock(&request.volume.id).await;
-        match (self.find(&request.volume.id).await?, request.options.block) {
-            (LocalVolumeBacking::Directory(_), false) => Ok(()),
-            (LocalVolumeBacking::Directory(_), true) => {
+        let is_block = request.options.block;
+        match self.find(&request.volume.id).await? {
+            LocalVolumeBacking::Directory(_) if is_block => {
                 Err(Error::Invalid("a directory is no raw block volume".to_owned()))
             }
-            (LocalVolumeBacking::Image(path, _), true) => image::attach(&path).await.map(drop),
-            (LocalVolumeBacking::Image(path, _), false) => {
-                let options = with_option(&request.mount_flags, "loop", true);
+            LocalVolumeBacking::Directory(_) => Ok(()),
+            LocalVolumeBacking::Image(path, _) if is_block => image::attach(&path).await.map(drop),
+            LocalVolumeBacking::Image(path, _) => {
+                let options = with_option(&request.mount_flags, "loop");
                 mount(path.as_os_str(), &request.staging_path, &request.fs_type, &options).await
             }
         }
@@ -57,34 +58,43 @@ impl StoragePlugin for LocalVolumes {
     async fn publish(&self, request: &PublishVolume) -> Result<()> {
         let _guard = self.locks.lock(&request.volume.id).await;
         let target = &request.target_path;
-        let not_staged = || Error::Conflict("the volume is not staged".to_owned());
-        let (source, flags) = match self.find(&request.volume.id).await? {
-            LocalVolumeBacking::Directory(path) => (path, request.mount_flags.as_slice()),
+
+        let mut options = Vec::new();
+        let source = match self.find(&request.volume.id).await? {
+            LocalVolumeBacking::Directory(path) => {
+                // An image gets the mount flags when it is staged, but a directory has only this mount.
+                options.extend_from_slice(&request.mount_flags);
+                path
+            }
             LocalVolumeBacking::Image(path, _) if request.options.block => {
-                let device = image::loop_devices(&path).await?.pop().ok_or_else(not_staged)?;
+                let device = image::loop_devices(&path).await?.pop().ok_or_else(image::not_staged)?;
                 create_mount_file(target).await?;
-                (device, &[][..])
+                device
             }
-            LocalVolumeBacking::Image(..) if is_mounted(&request.staging_path).await? => {
-                (request.staging_path.clone(), &[][..])
+            LocalVolumeBacking::Image(..) => {
+                if !is_mounted(&request.staging_path).await? {
+                    return Err(image::not_staged());
+                }
+                request.staging_path.clone()
             }
-            LocalVolumeBacking::Image(..) => return Err(not_staged()),
         };
-        mount(
-            source.as_os_str(),
-            target,
-            "none",
-            &with_option(&with_option(flags, "bind", true), "ro", request.read_only),
-        )
-        .await
+
+        options.push("bind".to_owned());
+        if request.read_only {
+            options.push("ro".to_owned());
+        }
+        mount(source.as_os_str(), target, "none", &options).await
     }
 
     async fn unpublish(&self, volume: &VolumeRef, target_path: &Path) -> Result<()> {
         let _guard = self.locks.lock(&volume.id).await;
         unmount(target_path).await?;
+
         let path = target_path.to_owned();
         blocking(move || {
-            match if path.is_dir() { std::fs::remove_dir(&path) } else { std::fs::remove_file(&path) } {
+            let removed =
+                if path.is_dir() { std::fs::remove_dir(&path) } else { std::fs::remove_file(&path) };
+            match removed {
                 Err(error) if error.kind() != ErrorKind::NotFound => Err(io("remove", &path)(error)),
                 _ => Ok(()),
             }
@@ -105,8 +115,8 @@ impl StoragePlugin for LocalVolumes {
         else {
             return Ok(());
         };
-        let is_block = is_device(&request.path);
-        image::grow(&path, current_size, request.bytes, (!is_block).then_some(&request.path)).await
+        let mounted = if is_device(&request.path) { None } else { Some(request.path.as_path()) };
+        image::grow(&path, current_size, request.bytes, mounted).await
     }
 
     async fn node_info(&self) -> Result<NodeInfo> {

@@ -111,5 +111,6 @@ fn resolve_mounts(
     let container = serde_json::from_value(json!({"name": "c", "volumeMounts": mounts})).unwrap();
     let dirs = PodDirs::new(&node.root(), pod.metadata.uid.as_deref().unwrap());
     let envs = [("FILE", "a"), ("EMPTY", "")].map(|(name, value)| (name.to_owned(), value.to_owned()));
-    container_mounts(pod, &container, 0, mounted, &dirs, (&[], "cluster.local"), &envs)
+    let hosts = super::HostsFileInputs { ips: &[], cluster_domain: "cluster.local" };
+    container_mounts(pod, &container, 0, mounted, &dirs, hosts, &envs)
 }
