@@ -3,6 +3,7 @@
 use futures::AsyncReadExt;
 use http::{Method, Request, header};
 use kube::{Client, Resource};
+use kube_api_values::json::text;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
@@ -201,16 +202,6 @@ pub(crate) fn take_items(mut list: Value) -> Vec<Value> {
     objects
 }
 
-/// Reads a string in JSON whose kind is not known. Any other value reads as empty.
-pub(crate) fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-/// Reads an array in JSON whose kind is not known. Any other value reads as empty.
-pub(crate) fn items(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
-}
-
 /// Estimates the memory of a decoded value in bytes.
 pub(crate) fn memory_size(value: &Value) -> usize {
     /// A map allocates room for several entries at once.
@@ -231,6 +222,7 @@ pub(crate) fn memory_size(value: &Value) -> usize {
 pub(crate) mod tests {
     use http::Response;
     use kube::client::Body;
+    use kube_api_values::json::items;
 
     use super::*;
 

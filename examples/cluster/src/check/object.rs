@@ -2,6 +2,7 @@
 //!
 //! The objects of a check have any kind, and those that matter most are invalid, so they are never decoded to types.
 
+pub(super) use kube_api_values::json::items;
 use serde_json::Value;
 
 pub(super) const ADMISSION_GROUP: &str = "admissionregistration.k8s.io";
@@ -9,11 +10,6 @@ pub(super) const ADMISSION_GROUP: &str = "admissionregistration.k8s.io";
 /// Returns the string at a JSON pointer, or an empty one.
 pub(super) fn text<'o>(object: &'o Value, pointer: &str) -> &'o str {
     object.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
-}
-
-/// Returns the items of a list, or none if the value is no list.
-pub(super) fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
 }
 
 pub(crate) fn name(object: &Value) -> &str {

@@ -5,6 +5,7 @@
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::Client;
+use kube_api_values::json::text;
 use kube_ctrl_json::from_value;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -15,7 +16,7 @@ use crate::diagnosis::object::{
 };
 use crate::edit::to_yaml;
 use crate::error::Result;
-use crate::target::{ResourceRef, text};
+use crate::target::ResourceRef;
 
 const DEFAULT_CONTAINER_ANNOTATION: &str = "kubectl.kubernetes.io/default-container";
 

@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use futures::future::select_all;
 use kube::Client;
+use kube_api_values::json::{items, text};
 use serde_json::{Value, json};
 
 use crate::body::Body;
 use crate::error::{ConsoleError, Result, invalid};
 use crate::feed::{JsonLinesSender, read_line};
-use crate::target::{ResourceRef, items, text, with_accept};
+use crate::target::{ResourceRef, with_accept};
 
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 const MAX_TABLES: usize = 16;

@@ -1,13 +1,13 @@
 //! Compares a pod template with the pods or Jobs that were made from it.
 
 use k8s_openapi::api::core::v1::{Pod, PodSpec, PodTemplateSpec};
+use kube_api_values::json::{items, text};
 use serde_json::Value;
 
 use super::finding::worst;
 use super::kind::{DAEMON_SET, DEPLOYMENT, REPLICA_SET, REPLICATION_CONTROLLER, STATEFUL_SET};
 use super::object::{Conditions, Metadata, PodExt, Workload};
 use super::{Finding, Observed, Severity, pod};
-use crate::target::{items, text};
 
 /// The fields that controllers copy to a pod unchanged. Admission may add to them.
 const COPIED_FIELDS: [&str; 7] = [

@@ -3,9 +3,8 @@
 //! Like a CRD's printer columns, this is a table of labels and paths into an object's JSON. The values are only
 //! displayed, and nothing is decided from them.
 
+use kube_api_values::json::text;
 use serde_json::Value;
-
-use crate::target::text;
 
 /// A label and a path. In a path, `*` stands for each item of a list, and a final `#` for the keys of a map.
 type Column = (&'static str, &'static str);

@@ -4,6 +4,7 @@ mod facts;
 mod relations;
 
 use k8s_openapi::api::core::v1::{Event, Pod};
+use kube_api_values::json::items;
 use kube_api_values::quantity::parse_nanos;
 use serde_json::{Value, json};
 
@@ -11,7 +12,6 @@ use crate::diagnosis::object::{EventExt, Metadata, SpecAndStatus, quantity};
 use crate::diagnosis::{
     Container, Object, Observed, TraceOptions, describe_exit, event_message, explain, trace,
 };
-use crate::target::items;
 use facts::plain;
 
 const MAX_EVENTS: usize = 20;

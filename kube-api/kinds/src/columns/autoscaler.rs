@@ -1,8 +1,9 @@
 //! Formats the `Targets` column of a `HorizontalPodAutoscaler`: current and target metric values.
 
+use kube_api_schema::object::list;
 use serde_json::Value;
 
-use super::cell_format::{list, scalar_to_string};
+use super::cell_format::scalar_to_string;
 
 const MAX_METRICS_SHOWN: usize = 2;
 

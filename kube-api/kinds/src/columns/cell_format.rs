@@ -3,20 +3,12 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
+use kube_api_schema::object::{list, text};
 use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_values::selector::LabelSelector;
 use serde_json::{Map, Value};
 
 use super::{human_duration, since};
-
-/// Returns the string at a JSON pointer, or an empty string if there is none.
-pub(crate) fn text<'v>(value: &'v Value, pointer: &str) -> &'v str {
-    value.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
-}
-
-pub(super) fn list<'v>(value: &'v Value, pointer: &str) -> &'v [Value] {
-    value.pointer(pointer).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
-}
 
 fn number(value: &Value, pointer: &str) -> i64 {
     value.pointer(pointer).and_then(Value::as_i64).unwrap_or_default()

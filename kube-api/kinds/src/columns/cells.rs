@@ -1,9 +1,10 @@
 //! Table columns of the built-in kinds.
 
 use jiff::Timestamp;
+use kube_api_schema::object::text;
 use serde_json::Value;
 
-use super::cell_format::{self, text};
+use super::cell_format;
 use super::human_duration;
 use super::pod;
 use super::spec::{

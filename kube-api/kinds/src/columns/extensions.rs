@@ -1,8 +1,9 @@
 //! Table columns for admission, `APIService`, DRA, Service IP, volume attributes and flow control kinds.
 
+use kube_api_schema::object::{list, text};
 use serde_json::Value;
 
-use super::cell_format::{joined, list, text};
+use super::cell_format::joined;
 use super::spec::{AGE, CellSource, ColumnSpec, MissingCellValue, NAME, string};
 
 use CellSource::{Computed, Count, Field};

@@ -1,10 +1,10 @@
 //! Table columns for pods.
 
 use jiff::Timestamp;
+use kube_api_schema::object::{list, text};
 use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Value, json};
 
-use super::cell_format::{list, text};
 use super::human_duration;
 use super::spec::{AGE, CellSource, ColumnSpec, MissingCellValue, NAME};
 

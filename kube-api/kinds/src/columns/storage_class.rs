@@ -1,8 +1,7 @@
 //! The name cell of a StorageClass, which marks a default class.
 
+use kube_api_schema::object::text;
 use serde_json::Value;
-
-use super::cell_format::text;
 
 pub(crate) const MARK: &str = " (default)";
 const ANNOTATIONS: [&str; 2] =

@@ -1,9 +1,10 @@
 //! Table columns that were added or changed after Kubernetes 1.35.
 
 use kube_api_schema::Level;
+use kube_api_schema::object::{list, text};
 use serde_json::Value;
 
-use super::cell_format::{joined, list, text};
+use super::cell_format::joined;
 use super::cells;
 use super::spec::CellSource::{Age, Computed, Field};
 use super::spec::{AGE, CREATED, CellSource, ColumnSpec, MissingCellValue, NAME, string, wide};

@@ -1,5 +1,6 @@
 //! Converts the structural schema of a CRD into a definition.
 
+use kube_api_values::json::text;
 use serde_json::Value;
 
 use super::node::{Definition, ListType, Property, Schema, SchemaRef, Type};
@@ -18,10 +19,6 @@ pub fn structural(name: &str, schema: &Value) -> SchemaRef {
 
 fn is_flag_set(schema: &Value, flag: &str) -> bool {
     schema.get(flag) == Some(&Value::Bool(true))
-}
-
-fn text<'v>(schema: &'v Value, key: &str) -> &'v str {
-    schema.get(key).and_then(Value::as_str).unwrap_or_default()
 }
 
 /// Builds a struct definition. `preserve` is true if an ancestor preserves unknown fields, which all
@@ -53,7 +50,7 @@ fn build_definition(name: &str, schema: &Value, preserve: bool) -> Definition {
 fn build_schema(name: &str, schema: &Value, preserve: bool) -> Schema {
     let kept = preserve || is_flag_set(schema, PRESERVE);
     let child = |part: &Value| Box::new(build_schema(name, part, kept));
-    let ty = match text(schema, "type") {
+    let ty = match text(&schema["type"]) {
         _ if is_flag_set(schema, "x-kubernetes-int-or-string") => Type::IntOrString,
         "string" => Type::String,
         "boolean" => Type::Bool,
@@ -70,8 +67,8 @@ fn build_schema(name: &str, schema: &Value, preserve: bool) -> Schema {
     let keys = keys.into_iter().flatten().filter_map(Value::as_str).map(str::to_owned);
     Schema {
         default: schema.get("default").cloned(),
-        atomic: text(schema, "x-kubernetes-map-type") == "atomic",
-        list_type: match text(schema, "x-kubernetes-list-type") {
+        atomic: schema["x-kubernetes-map-type"] == "atomic",
+        list_type: match text(&schema["x-kubernetes-list-type"]) {
             "atomic" => Some(ListType::Atomic),
             "set" => Some(ListType::Set),
             "map" => Some(ListType::Map(keys.collect())),

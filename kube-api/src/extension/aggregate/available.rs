@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kube_api_schema::object::text;
+use kube_api_schema::object::{list, text};
 use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
@@ -23,7 +23,7 @@ pub(super) fn unavailable_reason(
     if text(service, "/spec/type") != "ClusterIP" {
         return None;
     }
-    let Some(found) = items(service, "/spec/ports").find(|entry| entry["port"] == *port) else {
+    let Some(found) = list(service, "/spec/ports").iter().find(|entry| entry["port"] == *port) else {
         return Some(("ServicePortError", format!("{description} is not listening on port {port}")));
     };
     let port = text(found, "/name");
@@ -34,19 +34,16 @@ pub(super) fn unavailable_reason(
         return Some(("EndpointsNotFound", format!("cannot find endpointslices for {description}")));
     }
     let is_ready = |slice: &Value| {
-        items(slice, "/endpoints")
+        list(slice, "/endpoints")
+            .iter()
             .any(|endpoint| endpoint.at("/conditions/ready") != Some(&Value::Bool(false)))
     };
     let has_port = |slice: &Value| {
-        items(slice, "/ports").any(|entry| text(entry, "/name") == port && entry["port"].is_u64())
+        list(slice, "/ports").iter().any(|entry| text(entry, "/name") == port && entry["port"].is_u64())
     };
     let is_served = service_slices.any(|slice| is_ready(slice) && has_port(slice));
     let missing = || format!("endpointslices for {description} have no addresses with port name {port:?}");
     (!is_served).then(|| ("MissingEndpoints", missing()))
-}
-
-fn items<'v>(value: &'v Value, pointer: &str) -> impl Iterator<Item = &'v Value> {
-    value.pointer(pointer).and_then(Value::as_array).into_iter().flatten()
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Merges two lists of tolerations.
 
+use kube_api_values::json::text;
 use serde_json::Value;
 
 /// Concatenates the lists, and drops each toleration that another one makes redundant. Of equal tolerations,
@@ -18,17 +19,13 @@ pub(super) fn merge(mut first: Vec<Value>, second: Vec<Value>) -> Vec<Value> {
     merged
 }
 
-fn text<'v>(toleration: &'v Value, key: &str) -> &'v str {
-    toleration.get(key).and_then(Value::as_str).unwrap_or_default()
-}
-
 fn seconds(toleration: &Value) -> Option<i64> {
     toleration.get("tolerationSeconds").and_then(Value::as_i64)
 }
 
 fn is_equal(a: &Value, b: &Value) -> bool {
     seconds(a) == seconds(b)
-        && ["key", "operator", "value", "effect"].iter().all(|key| text(a, key) == text(b, key))
+        && ["key", "operator", "value", "effect"].iter().all(|key| text(&a[key]) == text(&b[key]))
 }
 
 /// Whether `wide` tolerates every taint that `narrow` does, for at least as long.
@@ -38,13 +35,13 @@ fn is_superset(wide: &Value, narrow: &Value) -> bool {
     }
 
     // An empty key with `Exists` matches every key, and an empty effect matches every effect.
-    let key = text(wide, "key");
-    let operator = text(wide, "operator");
-    let effect = text(wide, "effect");
-    let covers_key = key == text(narrow, "key") || (key.is_empty() && operator == "Exists");
-    let covers_effect = effect == text(narrow, "effect") || effect.is_empty();
+    let key = text(&wide["key"]);
+    let operator = text(&wide["operator"]);
+    let effect = text(&wide["effect"]);
+    let covers_key = key == text(&narrow["key"]) || (key.is_empty() && operator == "Exists");
+    let covers_effect = effect == text(&narrow["effect"]) || effect.is_empty();
     let covers_value = match operator {
-        "" | "Equal" => text(narrow, "operator") == "Equal" && text(wide, "value") == text(narrow, "value"),
+        "" | "Equal" => narrow["operator"] == "Equal" && text(&wide["value"]) == text(&narrow["value"]),
         "Exists" => true,
         _ => false,
     };

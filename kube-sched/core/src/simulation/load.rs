@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube_api_values::json::items;
 use serde_json::{Value, json};
 
 use super::objects::Object;
@@ -320,10 +321,6 @@ impl Loader {
             self.warn(UNASSIGNED, &pod.key);
         }
     }
-}
-
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
 }
 
 fn belongs_to_deployment(object: &Object) -> Result<bool, Error> {

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use k8s_openapi::api::core::v1::Node;
 use kube::Api;
 use kube::api::{ApiResource, DynamicObject, Patch, PatchParams};
+use kube_api_values::json::items;
 use serde_json::json;
 
 use super::TestNode;
-use super::report::items;
 use crate::{Cluster, Result};
 
 const NOT_READY: &str = "node.kubernetes.io/not-ready";

@@ -1,8 +1,9 @@
 //! Decides whether an object is ready, or can never become ready.
 
+use kube_api_values::json::items;
 use serde_json::{Value, json};
 
-use super::report::{items, mismatch, reason_and_message};
+use super::report::{mismatch, reason_and_message};
 
 /// The types of condition that mean readiness. Only the first that an object has counts, because `Available`
 /// stays true during a rollout.

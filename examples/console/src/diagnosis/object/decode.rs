@@ -15,6 +15,7 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::api::rbac::v1::RoleBinding;
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::ObjectMeta;
+use kube_api_values::json::text;
 use kube_ctrl_json::from_value;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -23,7 +24,6 @@ use super::gateway_api::{Gateway, GatewayRoute};
 use super::{GenericObject, Metadata, RedactedSecret, Workload};
 use crate::diagnosis::Link;
 use crate::diagnosis::kind::{self, Kind};
-use crate::target::text;
 
 /// A type that stands for exactly one kind, so that a query can be made from the type alone.
 pub(crate) trait TypedObject: Metadata + DeserializeOwned + 'static {

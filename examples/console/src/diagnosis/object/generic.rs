@@ -1,11 +1,11 @@
 //! Objects of the kinds that have no diagnosis of their own, such as custom resources.
 
 use kube::api::ObjectMeta;
+use kube_api_values::json::{items, text};
 use kube_ctrl_json::from_value;
 use serde_json::Value;
 
 use super::{Condition, Labels, Metadata, api_group};
-use crate::target::{items, text};
 
 /// The fields that objects of any kind have, by rule or by convention.
 #[derive(Debug)]

@@ -14,6 +14,7 @@ use std::sync::LazyLock;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use kube_api_values::json::{items, text};
 use kube_api_values::selector::LabelSelector;
 use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256, date_time_ymd};
 use serde_json::{Value, json};
@@ -21,7 +22,6 @@ use serde_json::{Value, json};
 use super::dispatch::diagnose;
 use super::trace::first_broken_link;
 use super::*;
-use crate::target::{items, text};
 
 /// The `data` of `Secret/tls`.
 static TLS_DATA: LazyLock<Value> = LazyLock::new(|| tls_data(&["*.shop.example"], 2027));

@@ -10,6 +10,7 @@ use std::fmt::Debug;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use kube::Resource;
+use kube_api_values::json::items;
 use kube_ctrl_informer::Key;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -129,7 +130,7 @@ impl GatewaySpec {
     /// Whether `tls.frontend` requires client certificates on `port`.
     pub(crate) fn validates_clients(&self, port: u32) -> bool {
         let frontend = &self.tls["frontend"];
-        let per_port = json_items(&frontend["perPort"]).iter().find(|entry| entry["port"] == port);
+        let per_port = items(&frontend["perPort"]).iter().find(|entry| entry["port"] == port);
 
         // An entry for the port replaces the default, even if it has no validation.
         let settings = match per_port {
@@ -148,11 +149,6 @@ impl GatewaySpec {
     pub(crate) fn has_client_certificate(&self) -> bool {
         !self.tls["backend"]["clientCertificateRef"].is_null()
     }
-}
-
-/// Returns the items of an untyped list, or none if it is absent.
-pub(crate) fn json_items(list: &Value) -> &[Value] {
-    list.as_array().map_or_default(Vec::as_slice)
 }
 
 /// A Gateway's `spec.infrastructure`, whose labels and annotations are copied to its Service.

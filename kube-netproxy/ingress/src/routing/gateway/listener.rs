@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::core::{Selector, SelectorExt};
+use kube_api_values::json::items;
 use kube_ctrl_informer::Key;
 use ring::digest::{SHA256, digest};
 use rustls::sign::CertifiedKey;
@@ -18,7 +19,7 @@ use crate::annotations::classify::find_access_annotation;
 use crate::protocol::host::host_key;
 use crate::protocol::listener_key::ListenerKey;
 use crate::resources::gateway_api::{
-    GROUP, GatewayApiObject, GatewayApiSpec, GatewayObjectReference, GatewaySpec, Listener, json_items,
+    GROUP, GatewayApiObject, GatewayApiSpec, GatewayObjectReference, GatewaySpec, Listener,
 };
 use crate::resources::grants::{ReferenceSource, is_reference_permitted};
 
@@ -147,7 +148,7 @@ impl<'a> ValidatedListener<'a> {
 
     /// Returns the listener's entry in the Gateway's status. `current` is the stored `status.listeners`.
     pub(super) fn status(&self, context: ConditionContext, current: &Value) -> Value {
-        let stored = json_items(current).iter().find(|stored| stored["name"] == self.spec.name.as_str());
+        let stored = items(current).iter().find(|stored| stored["name"] == self.spec.name.as_str());
         let stored_conditions = stored.map_or(&Value::Null, |stored| &stored["conditions"]);
 
         let mut conditions = self.conditions.clone();

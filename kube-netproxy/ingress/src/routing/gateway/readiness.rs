@@ -5,13 +5,14 @@
 
 use std::net::IpAddr;
 
+use kube_api_values::json::items;
 use serde_json::json;
 
 use super::input::Replicas;
 use super::listener::{ValidatedListener, short_hash};
 use super::listener_path::ListenerPath;
 use super::service::GatewayService;
-use crate::resources::gateway_api::{GatewayApiObject, GatewaySpec, json_items};
+use crate::resources::gateway_api::{GatewayApiObject, GatewaySpec};
 
 /// A listener that is not `Programmed` yet.
 #[derive(Debug)]
@@ -80,17 +81,17 @@ fn stored_reason<'a>(
     listener: &ValidatedListener<'_>,
     addresses: &[IpAddr],
 ) -> Option<&'a str> {
-    let stored_listeners = json_items(&gateway.status["listeners"]);
+    let stored_listeners = items(&gateway.status["listeners"]);
     let stored = stored_listeners.iter().find(|stored| stored["name"] == listener.spec.name)?;
     let condition =
-        json_items(&stored["conditions"]).iter().find(|condition| condition["type"] == "Programmed")?;
+        items(&stored["conditions"]).iter().find(|condition| condition["type"] == "Programmed")?;
 
     // An edit of another listener raises the generation, but leaves the hash in this one's message as it is.
     let is_unchanged = condition["observedGeneration"].as_i64() == gateway.metadata.generation
         || condition["message"] == listener.programmed_message();
 
     // One address is enough, since those of a load balancer on the nodes come and go with the nodes.
-    let stored_addresses = json_items(&gateway.status["addresses"]);
+    let stored_addresses = items(&gateway.status["addresses"]);
     let keeps_address = addresses.is_empty()
         || addresses.iter().any(|ip| stored_addresses.iter().any(|stored| stored["value"] == json!(ip)));
 

@@ -3,10 +3,11 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ApiResource;
+use kube_api_values::json::items;
 use kube_ctrl_informer::Key;
 use serde_json::{Value, json};
 
-use crate::resources::gateway_api::{GatewayApiObject, GatewayApiSpec, json_items};
+use crate::resources::gateway_api::{GatewayApiObject, GatewayApiSpec};
 
 /// Longer messages are cut. The API allows 32,768 characters, but a route repeats them for each parent.
 const MAX_MESSAGE_LENGTH: usize = 4096;
@@ -56,7 +57,7 @@ pub(super) struct ConditionContext {
 impl ConditionContext {
     /// Serializes the `desired` conditions of a status, which replace the stored list `current`.
     pub(super) fn conditions(self, desired: &[Condition], current: &Value) -> Value {
-        desired.iter().map(|condition| self.serialize(condition, json_items(current))).collect()
+        desired.iter().map(|condition| self.serialize(condition, items(current))).collect()
     }
 
     fn serialize(self, condition: &Condition, current: &[Value]) -> Value {
@@ -102,7 +103,7 @@ impl<'a> ControllerEntries<'a> {
         controller: &'a str,
         context: ConditionContext,
     ) -> Self {
-        let current = json_items(current);
+        let current = items(current);
         let entries = current.iter().filter(|entry| entry["controllerName"] != controller).cloned().collect();
         Self { current, reference_field, controller, context, entries }
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use kube_api_values::json::items;
 use kube_cluster_compose::Failure;
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -211,14 +212,6 @@ pub fn number(value: &Value) -> u64 {
     match value.as_str() {
         Some(text) => text.parse().unwrap_or_default(),
         None => value.as_u64().unwrap_or_default(),
-    }
-}
-
-/// Reads a list from etcd's JSON, which omits an empty one.
-pub(super) fn items(value: &Value) -> &[Value] {
-    match value {
-        Value::Array(items) => items,
-        _ => &[],
     }
 }
 

@@ -1,10 +1,11 @@
 //! The etcdctl `alarm` and `defrag` commands.
 
+use kube_api_values::json::items;
 use kube_cluster_compose::Failure;
 use serde_json::json;
 
 use super::client::EndpointClient;
-use super::commands::{call_any, call_endpoint, items, number, print};
+use super::commands::{call_any, call_endpoint, number, print};
 use super::flags::{AlarmCommand, EtcdctlFlags};
 use crate::output::stdio;
 

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 
 use kube_api::kinds::Kinds;
+use kube_api_values::json::items;
 use serde_json::Value;
 
 use crate::testing::Change;
 use crate::testing::explore::aliases::denotes;
-use crate::testing::report::{items, mismatch};
+use crate::testing::report::mismatch;
 
 /// Whether `object` has every field of `pattern`. Each item of a list must match some item, in any order. An
 /// empty list matches only an empty or missing one, and `null` only a missing field.
