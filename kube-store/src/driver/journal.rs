@@ -33,7 +33,7 @@ use parking_lot::{Condvar, Mutex};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::{CommitLatency, MvccDriverState};
+use super::{CommitLatency, MvccDriverState, wake_all};
 use crate::engine::{Batch, Engine};
 use crate::{Error, Result};
 
@@ -41,6 +41,8 @@ use crate::{Error, Result};
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The time for which a caller may delay other writes before it starts its inline commit.
 const MAX_RESERVATION: Duration = Duration::from_millis(1);
+/// The number of commits after which the cached size on disk is refreshed.
+const COMMITS_PER_SIZE_REFRESH: u64 = 256;
 
 /// The group commit state shared by callers and the commit thread.
 #[derive(Debug)]
@@ -130,9 +132,12 @@ impl GroupCommitter {
     /// Returns the size on disk in bytes. While a commit is in progress, returns a cached value that may be
     /// several commits old.
     pub(super) fn disk_bytes(&self) -> u64 {
-        let now =
-            self.writer.try_lock().and_then(|slot| slot.as_ref().map(|writer| writer.engine.disk_bytes()));
-        now.unwrap_or_else(|| self.disk_bytes.load(Ordering::Relaxed))
+        if let Some(slot) = self.writer.try_lock()
+            && let Some(writer) = slot.as_ref()
+        {
+            return writer.engine.disk_bytes();
+        }
+        self.disk_bytes.load(Ordering::Relaxed)
     }
 
     /// Runs one step of defragmentation and returns whether there is more to do. Blocks.
@@ -172,18 +177,23 @@ impl GroupCommitter {
     /// Blocks until the commit thread has to commit. Returns `false` when it should stop.
     fn wait_for_work(&self) -> bool {
         let mut queue = self.queue.lock();
-        while matches!(queue.owner, CommitOwner::Reserved(_) | CommitOwner::Caller)
-            || (queue.owner == CommitOwner::Idle && !queue.stop)
-        {
+        loop {
+            match queue.owner {
+                CommitOwner::Thread => return true,
+                CommitOwner::Idle if queue.stop => return false,
+                CommitOwner::Idle | CommitOwner::Reserved(_) | CommitOwner::Caller => {}
+            }
+
             if !queue.stalled {
                 self.wake.wait(&mut queue);
-            } else if self.wake.wait_for(&mut queue, RETRY_INTERVAL).timed_out()
-                && queue.owner == CommitOwner::Idle
-            {
+                continue;
+            }
+            // New writes are rejected during a stall, so only this timer can retry the failed batch.
+            let is_retry_due = self.wake.wait_for(&mut queue, RETRY_INTERVAL).timed_out();
+            if is_retry_due && queue.owner == CommitOwner::Idle {
                 queue.owner = CommitOwner::Thread;
             }
         }
-        queue.owner == CommitOwner::Thread
     }
 
     /// Releases the right to commit, handing it to the commit thread if callers are waiting.
@@ -209,12 +219,17 @@ impl GroupCommitter {
             shared.report_fatal(Error::panicked("the storage engine"));
             return Err(Error::closed());
         };
+
+        // Callers enqueue under the state lock, so those taken here are exactly the ones in the batch.
         let (revision, waiting) = {
             let mut state = shared.state.write();
             let revision = state.encode_changes(&mut writer.batch);
             (revision, std::mem::take(&mut self.queue.lock().waiting))
         };
+
+        // The state is unlocked during the sync, so that the next batch can form.
         let outcome = self.write(shared, &mut writer);
+
         let woken = {
             let mut state = shared.state.write();
             match &outcome {
@@ -234,7 +249,8 @@ impl GroupCommitter {
         self.queue.lock().stalled = writer.stalled;
         *slot = Some(writer);
         drop(slot);
-        woken.into_iter().for_each(std::task::Waker::wake);
+
+        wake_all(woken);
         for caller in waiting {
             // Ignore the send error: the task waiting for this commit may have been cancelled.
             let _ = caller.send(outcome.clone());
@@ -242,23 +258,29 @@ impl GroupCommitter {
         outcome
     }
 
+    /// Writes the batch to the engine. After a shortage, the batch is kept for the retry.
     fn write(&self, shared: &MvccDriverState, writer: &mut BatchWriter) -> Result<()> {
-        if let Some(failure) = shared.state.read().failure().filter(|_| !writer.stalled) {
+        if !writer.stalled
+            && let Some(failure) = shared.state.read().failure()
+        {
             return Err(failure.clone());
         }
         if writer.batch.is_empty() {
             return Ok(());
         }
+
         let start = Instant::now();
         let outcome = writer.engine.commit(&writer.batch).map_err(Error::storage);
         if let Err(error) = &outcome
             && writer.engine.can_retry_commit()
         {
-            if !std::mem::replace(&mut writer.stalled, true) {
+            if !writer.stalled {
                 tracing::error!(%error, "commit failed, rejecting writes until it succeeds");
             }
+            writer.stalled = true;
             return outcome;
         }
+
         writer.batch.clear();
         self.latency.record(start.elapsed());
         if let Err(error) = &outcome {
@@ -266,9 +288,10 @@ impl GroupCommitter {
             tracing::error!(%error, "commit failed, rejecting all further writes");
             shared.report_fatal(error.clone());
         }
+
         shared.set_disk_room(writer.engine.room());
         writer.commits += 1;
-        if writer.commits.is_multiple_of(256) {
+        if writer.commits.is_multiple_of(COMMITS_PER_SIZE_REFRESH) {
             self.disk_bytes.store(writer.engine.disk_bytes(), Ordering::Relaxed);
         }
         outcome
@@ -293,7 +316,9 @@ impl CommitReservation<'_> {
     /// may be a later caller's by now, whose change is then committed too.
     fn commit(self, shared: &MvccDriverState) {
         let journal = self.0;
+        // The obligation is met here, so `drop` must not hand it on.
         std::mem::forget(self);
+
         let mut queue = journal.queue.lock();
         if matches!(queue.owner, CommitOwner::Reserved(_)) {
             queue.owner = CommitOwner::Caller;

@@ -81,7 +81,10 @@ impl Limits {
     /// Returns the quota in a record, unless the data has outgrown it.
     fn enforced_quota(&self, state: &MvccState, record: &Bytes) -> Option<u64> {
         let quota = u64::from_be_bytes(*state.records().get(record)?.first_chunk()?);
-        (quota >= self.min_enforced_quota.load(Ordering::Relaxed)).then_some(quota)
+        if quota < self.min_enforced_quota.load(Ordering::Relaxed) {
+            return None;
+        }
+        Some(quota)
     }
 
     fn lowest_quota(&self, state: &MvccState, members: impl Iterator<Item = u64>) -> Option<u64> {
@@ -134,7 +137,10 @@ impl MvccDriverState {
 
     /// Returns the quota and its use, unless it is a configured number that covers the history, as etcd's is.
     pub(super) fn quota_status(&self, state: &MvccState) -> Option<QuotaStatus> {
-        (self.limits.is_live || self.config.quota_bytes == 0).then(|| self.limits.usage(state, &self.config))
+        if !self.limits.is_live && self.config.quota_bytes != 0 {
+            return None;
+        }
+        Some(self.limits.usage(state, &self.config))
     }
 
     /// Lowers the limits to what the disk has room for, or raises them again.
@@ -184,7 +190,7 @@ impl MvccDriverState {
                     && self.quota_status(state).is_some_and(|quota| quota.used > quota.limit / 2)
             }
         };
-        is_due.then(|| (record.clone(), Bytes::copy_from_slice(&value)))
+        if is_due { Some((record.clone(), Bytes::copy_from_slice(&value))) } else { None }
     }
 
     /// Adopts the lowest quota that `members` have recorded, unless this member's is configured.

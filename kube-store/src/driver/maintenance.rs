@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::MvccDriverState;
+use super::{MvccDriverState, wake_all};
 use crate::mvcc::MvccState;
 use crate::{AutoCompaction, Error, Revision};
 
@@ -81,52 +81,59 @@ impl MaintenanceTask {
         };
         let progress = self.notify_progress(shared, now);
         let checkpoint = self.checkpoint_leases(shared, now).await;
-        [lease, compaction, progress, checkpoint, self.pack_loaded(shared)].into_iter().flatten().min()
+        let packing = self.pack_loaded(shared);
+
+        [lease, compaction, progress, checkpoint, packing].into_iter().flatten().min()
     }
 
+    /// Compresses one batch of the values that were loaded from disk. Returns when the next batch is due.
     fn pack_loaded(&mut self, shared: &MvccDriverState) -> Option<Instant> {
-        self.is_packed = self.is_packed || !shared.config.pack || shared.state.write().pack(PACK_BATCH_SIZE);
-        (!self.is_packed).then(|| Instant::now() + PACK_PAUSE)
+        if self.is_packed || !shared.config.pack {
+            return None;
+        }
+        self.is_packed = shared.state.write().pack(PACK_BATCH_SIZE);
+        if self.is_packed { None } else { Some(Instant::now() + PACK_PAUSE) }
     }
 
+    /// Compacts the revisions older than `age`. Revisions carry no time, so the current one is sampled ten times
+    /// per `age`.
     async fn compact_by_age(
         &mut self,
         shared: &MvccDriverState,
         age: Duration,
         now: Instant,
     ) -> Option<Instant> {
-        let period = age / 10;
         if self.next_sample.is_none_or(|at| at <= now) {
             // Set `maintenance_idle` before reading the revision, so that any later write wakes the
             // maintenance task.
             shared.maintenance_idle.store(true, Ordering::Relaxed);
-            let (newest, compacted) = {
-                let state = shared.state.read();
-                (state.visible(), state.compacted())
-            };
-            let sampled = self
-                .samples
-                .back()
-                .map_or(compacted.max(MvccState::INITIAL_REVISION), |(_, revision)| *revision);
-            if newest > sampled {
-                self.samples.push_back((now, newest));
-            }
+            self.sample_revision(&shared.state.read(), now);
+
             let mut target = None;
-            while let Some((at, revision)) = self.samples.front().copied()
-                && at + age <= now
-            {
-                self.samples.pop_front();
+            while let Some((_, revision)) = self.samples.pop_front_if(|(at, _)| *at + age <= now) {
                 target = Some(revision);
             }
             if let Some(revision) = target {
                 compact(shared, revision).await;
             }
-            self.next_sample = self.samples.front().map(|_| now + period);
+            self.next_sample = if self.samples.is_empty() { None } else { Some(now + age / 10) };
         }
+
         if self.next_sample.is_some() {
             shared.maintenance_idle.store(false, Ordering::Relaxed);
         }
         self.next_sample
+    }
+
+    /// Records the current revision, unless nothing was written since the last sample or compaction.
+    fn sample_revision(&mut self, state: &MvccState, now: Instant) {
+        let previous = match self.samples.back() {
+            Some((_, revision)) => *revision,
+            None => state.compacted().max(MvccState::INITIAL_REVISION),
+        };
+        if state.visible() > previous {
+            self.samples.push_back((now, state.visible()));
+        }
     }
 
     /// Checkpoints the remaining TTL of leases that outlive the checkpoint interval.
@@ -136,13 +143,13 @@ impl MaintenanceTask {
         if shared.replicated.is_enabled() {
             return None;
         }
-        if self.next_checkpoint.is_none_or(|at| at <= now) {
-            let is_due = self.next_checkpoint.is_some();
-            let all: Vec<_> = match is_due {
-                true => shared.state.read().leases_to_checkpoint(interval, now).collect(),
-                false => Vec::new(),
-            };
-            for chunk in all.chunks(CHECKPOINT_BATCH_SIZE) {
+
+        if let Some(due) = self.next_checkpoint {
+            if due > now {
+                return Some(due);
+            }
+            let leases: Vec<_> = shared.state.read().leases_to_checkpoint(interval, now).collect();
+            for chunk in leases.chunks(CHECKPOINT_BATCH_SIZE) {
                 let write = shared.write(|state| {
                     state.checkpoint_leases(chunk, now);
                     Ok(())
@@ -151,23 +158,28 @@ impl MaintenanceTask {
                     tracing::warn!(%error, "lease checkpoint failed");
                 }
             }
-            let any = shared.state.read().lease_count() > 0;
-            self.next_checkpoint = any.then(|| now + interval);
         }
+
+        let has_leases = shared.state.read().lease_count() > 0;
+        self.next_checkpoint = if has_leases { Some(now + interval) } else { None };
         self.next_checkpoint
     }
 
+    /// Sends the periodic progress notifications if they are due, and returns when the next ones are.
     fn notify_progress(&mut self, shared: &MvccDriverState, now: Instant) -> Option<Instant> {
-        let mut hub = shared.watchers.lock();
-        let wakers = match self.next_progress {
-            Some(at) if at <= now => hub.request_progress_all(),
-            Some(at) if hub.has_progress_watchers() => return Some(at),
-            _ if hub.has_progress_watchers() => Some(Vec::new()),
-            _ => None,
-        };
-        drop(hub);
-        self.next_progress = wakers.is_some().then(|| now + shared.config.progress_interval);
-        wakers.into_iter().flatten().for_each(std::task::Waker::wake);
+        let mut watchers = shared.watchers.lock();
+        if !watchers.has_progress_watchers() {
+            self.next_progress = None;
+            return None;
+        }
+
+        let next = now + shared.config.progress_interval;
+        if *self.next_progress.get_or_insert(next) <= now {
+            let woken = watchers.request_progress_all();
+            drop(watchers);
+            wake_all(woken);
+            self.next_progress = Some(next);
+        }
         self.next_progress
     }
 }
@@ -207,15 +219,17 @@ async fn expire_leases(shared: &MvccDriverState, now: Instant) -> Option<Instant
         if at > now {
             return Some(at);
         }
+
         // Check the lease's expiry again under the write lock, because it may have been renewed.
-        let revoke = |state: &mut MvccState| match state.next_lease_expiry() {
+        let revoked = shared.write(|state| match state.next_lease_expiry() {
             Some((at, due)) if at <= now && due == id => state.revoke(id).map(drop),
             _ => Ok(()),
-        };
-        if let Err(error) = shared.write(revoke).await {
+        });
+        if let Err(error) = revoked.await {
             // The commit has logged the cause.
             tracing::debug!(lease = id, %error, "failed to revoke expired lease");
-            return shared.fatal.get().is_none().then(|| now + EXPIRY_RETRY_INTERVAL);
+            let can_recover = shared.fatal.get().is_none();
+            return if can_recover { Some(now + EXPIRY_RETRY_INTERVAL) } else { None };
         }
     }
 }

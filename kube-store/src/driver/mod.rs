@@ -14,6 +14,7 @@ mod watcher_registry;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::Waker;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -172,20 +173,22 @@ impl MvccDriverState {
         if let Some(failure) = state.failure() {
             return Err(failure.clone());
         }
+
         let output = change(&mut state)?;
         self.enforce_limits(&mut state)?;
         self.sync_records_version(&state);
-        match &self.journal {
+
+        if let Some(journal) = &self.journal {
             // Even a write that changes nothing may have read data that is not durable yet.
-            Some(journal) => Ok((output, (!state.is_durable()).then(|| journal.enqueue()))),
-            None => {
-                let head = state.head();
-                let woken = self.publish(&mut state, head);
-                drop(state);
-                woken.into_iter().for_each(std::task::Waker::wake);
-                Ok((output, None))
-            }
+            let commit = if state.is_durable() { None } else { Some(journal.enqueue()) };
+            return Ok((output, commit));
         }
+
+        let head = state.head();
+        let woken = self.publish(&mut state, head);
+        drop(state);
+        wake_all(woken);
+        Ok((output, None))
     }
 
     /// Reports a fault that cannot end to those who wait in [`Store::failed`]. The first one counts.
@@ -198,7 +201,7 @@ impl MvccDriverState {
     }
 
     /// Makes all revisions up to `revision` visible. Returns the watchers to wake after the lock is released.
-    fn publish(&self, state: &mut MvccState, revision: Revision) -> Vec<std::task::Waker> {
+    fn publish(&self, state: &mut MvccState, revision: Revision) -> Vec<Waker> {
         let revisions = state.publish(revision);
         if revisions.is_empty() {
             return Vec::new();
@@ -246,7 +249,7 @@ impl MvccDriverState {
 
         state.raise_revision(revision)?;
         let woken = self.watchers.lock().rewind(head + 1);
-        woken.into_iter().for_each(std::task::Waker::wake);
+        wake_all(woken);
         Ok(true)
     }
 
@@ -306,6 +309,12 @@ impl MvccDriverState {
                 return id;
             }
         }
+    }
+}
+
+fn wake_all(wakers: Vec<Waker>) {
+    for waker in wakers {
+        waker.wake();
     }
 }
 

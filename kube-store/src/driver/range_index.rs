@@ -21,9 +21,15 @@ pub(super) struct RangeIndex {
 impl RangeIndex {
     pub(super) fn insert(&mut self, id: u64, range: &KeyRange) {
         match range {
-            KeyRange::Key(key) => self.by_key.entry(key.clone()).or_default().extend([id]),
-            KeyRange::Prefix(prefix) => self.by_prefix.entry(prefix.clone()).or_default().extend([id]),
-            range => self.unindexed.extend([(id, range.clone())]),
+            KeyRange::Key(key) => {
+                self.by_key.entry(key.clone()).or_default().insert(id);
+            }
+            KeyRange::Prefix(prefix) => {
+                self.by_prefix.entry(prefix.clone()).or_default().insert(id);
+            }
+            range => {
+                self.unindexed.insert(id, range.clone());
+            }
         }
     }
 
@@ -31,7 +37,9 @@ impl RangeIndex {
         match range {
             KeyRange::Key(key) => remove_id(&mut self.by_key, key, id),
             KeyRange::Prefix(prefix) => remove_id(&mut self.by_prefix, prefix, id),
-            _ => drop(self.unindexed.remove(&id)),
+            _ => {
+                self.unindexed.remove(&id);
+            }
         }
     }
 
@@ -49,7 +57,8 @@ impl RangeIndex {
             loop {
                 let (candidate, ids) =
                     self.by_prefix.range::<[u8], _>((Bound::Unbounded, end)).next_back()?;
-                let (shared, _) = key.split_at(iter::zip(key, candidate).take_while(|(a, b)| a == b).count());
+                let shared_len = iter::zip(key, candidate).take_while(|(a, b)| a == b).count();
+                let shared = &key[..shared_len];
                 if shared.len() == candidate.len() {
                     end = Bound::Excluded(shared);
                     return Some(ids);

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::{MvccDriver, MvccDriverState};
+use super::{MvccDriver, MvccDriverState, wake_all};
 use crate::engine::DiskRoom;
 use crate::mvcc::MvccState;
 use crate::{Config, Error, Result, Revision, TxnRequest};
@@ -44,7 +44,7 @@ impl MvccDriver {
         driver
     }
 
-    /// Sets the callback that is invoked when auto-compaction is due.
+    /// Sets the callback that is invoked when auto-compaction is due. Only the first call counts.
     pub(crate) fn set_compactor(&self, compactor: CompactionCallback) {
         let _ = self.shared.replicated.compactor.set(compactor);
     }
@@ -55,17 +55,20 @@ impl MvccDriver {
         let mut state = shared.state.write();
         let before = state.visible();
         let compacted = state.compacted();
+
         let output = change(&mut state);
         shared.track_reserve(&mut state);
         shared.sync_records_version(&state);
+
         let woken = shared.notify_watchers(&state, before);
         // A compaction does not say why it was proposed. With this much history, the reason is probably its size.
         if state.compacted() > compacted && state.history_bytes() > shared.limits.history() / 2 {
             shared.watchers.lock().save_overtaken(&state, compacted, shared.config.watch_batch_bytes);
         }
         shared.pack(&mut state, before);
+
         drop(state);
-        woken.into_iter().for_each(std::task::Waker::wake);
+        wake_all(woken);
         output
     }
 
@@ -128,13 +131,14 @@ impl MvccDriverState {
         if self.maintenance_idle.swap(false, Ordering::Relaxed) {
             self.wake_maintenance.notify_one();
         }
-        let mut hub = self.watchers.lock();
+
+        let mut watchers = self.watchers.lock();
         // The history in an installed Raft snapshot may start after the last revision that watchers saw.
         // Those watchers get a compaction error when they next read the history.
         if state.first_revision() > before + 1 {
-            return hub.rewind(before + 1);
+            return watchers.rewind(before + 1);
         }
-        hub.publish(state, before + 1..=state.visible())
+        watchers.publish(state, before + 1..=state.visible())
     }
 }
 

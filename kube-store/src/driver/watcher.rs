@@ -14,23 +14,26 @@ use crate::{Error, Event, Result, Revision, WatchProgress, WatchRequest, WatchRe
 
 /// Registers a watcher and returns its stream.
 pub(super) fn start(shared: &Arc<MvccDriverState>, request: WatchRequest) -> Result<WatchStream> {
+    // The state stays locked until the watcher is registered, so that no revision is published in between.
     let state = shared.state.read();
     let visible = state.visible();
-    let start = request.start_revision.filter(|r| *r > 0).unwrap_or(visible + 1);
-    if start < state.compacted() {
-        return Err(Error::Compacted { compacted: state.compacted() });
-    }
+    let start = request.start_revision.filter(|revision| *revision > 0).unwrap_or(visible + 1);
     let compacted_at_start = state.compacted();
+    if start < compacted_at_start {
+        return Err(Error::Compacted { compacted: compacted_at_start });
+    }
     let id = shared.watchers.lock().add(&request, start, visible);
     drop(state);
+
     if request.progress_notify {
         shared.wake_maintenance.notify_one();
     }
+
     let weak = Arc::downgrade(shared);
     let progress = WatchProgress::new(move || {
-        if let Some(shared) = weak.upgrade()
-            && let Some(waker) = { shared.watchers.lock().request_progress(id) }
-        {
+        let Some(shared) = weak.upgrade() else { return };
+        let waker = shared.watchers.lock().request_progress(id);
+        if let Some(waker) = waker {
             waker.wake();
         }
     });

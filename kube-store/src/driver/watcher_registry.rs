@@ -70,6 +70,8 @@ impl RegisteredWatcher {
                 let all = state.events(revision).unwrap_or_default();
                 let watched =
                     all.iter().filter(|event| self.matches(event) && self.range.contains(&event.kv.key));
+
+                // The watcher stays pending before the compaction, and is cancelled after its backlog.
                 let bytes = self.backlog_bytes + watched.clone().map(event_size).sum::<usize>();
                 if bytes > limit {
                     return;
@@ -84,7 +86,14 @@ impl RegisteredWatcher {
 
     fn mark_pending(&mut self, revision: Revision, woken: &mut Vec<Waker>) {
         self.pending.get_or_insert(revision);
-        woken.extend(self.waker.take());
+        self.take_waker(woken);
+    }
+
+    /// Moves the waker to `woken`, if the watcher is waiting.
+    fn take_waker(&mut self, woken: &mut Vec<Waker>) {
+        if let Some(waker) = self.waker.take() {
+            woken.push(waker);
+        }
     }
 }
 
@@ -98,7 +107,7 @@ impl WatcherRegistry {
             range: request.range.clone(),
             filter: request.filter,
             start,
-            pending: (start <= visible).then_some(start),
+            pending: if start <= visible { Some(start) } else { None },
             backlog: Vec::new(),
             backlog_bytes: 0,
             progress_requested: false,
@@ -125,12 +134,16 @@ impl WatcherRegistry {
         if self.slots.is_empty() {
             return woken;
         }
+
         while let Some((start, id)) = self.deferred_progress.first().copied()
             && start <= revisions.end() + 1
         {
             self.deferred_progress.pop_first();
-            woken.extend(self.slots.get_mut(&id).and_then(|slot| slot.waker.take()));
+            if let Some(slot) = self.slots.get_mut(&id) {
+                slot.take_waker(&mut woken);
+            }
         }
+
         for revision in revisions {
             for event in state.events(revision).unwrap_or_default().iter() {
                 for id in self.ranges.containing(&event.kv.key) {
@@ -197,17 +210,14 @@ impl WatcherRegistry {
         slot.waker.take()
     }
 
-    /// Requests a progress notification from every watcher with `progress_notify`. Returns `None` if there is
-    /// no such watcher.
-    pub(crate) fn request_progress_all(&mut self) -> Option<Vec<Waker>> {
-        let mut any = false;
+    /// Requests a progress notification from every watcher with `progress_notify`.
+    pub(crate) fn request_progress_all(&mut self) -> Vec<Waker> {
         let mut woken = Vec::new();
         for slot in self.slots.values_mut().filter(|slot| slot.progress_notify) {
-            any = true;
             slot.progress_requested = true;
-            woken.extend(slot.waker.take());
+            slot.take_waker(&mut woken);
         }
-        any.then_some(woken)
+        woken
     }
 
     /// Whether any watcher has `progress_notify` set.
@@ -218,13 +228,17 @@ impl WatcherRegistry {
     /// Makes every watcher reread the history from `revision`, so that it detects a gap there.
     pub(crate) fn rewind(&mut self, revision: Revision) -> Vec<Waker> {
         let mut woken = Vec::new();
-        self.slots.values_mut().for_each(|slot| slot.mark_pending(revision.max(slot.start), &mut woken));
+        for slot in self.slots.values_mut() {
+            slot.mark_pending(revision.max(slot.start), &mut woken);
+        }
         woken
     }
 
     /// Ends all watches once they have consumed their pending events.
     pub(crate) fn close(&mut self) {
         self.closed = true;
-        self.slots.values_mut().filter_map(|slot| slot.waker.take()).for_each(Waker::wake);
+        for waker in self.slots.values_mut().filter_map(|slot| slot.waker.take()) {
+            waker.wake();
+        }
     }
 }

@@ -68,7 +68,9 @@ impl Format {
             entries => entries?,
         };
         for entry in entries {
-            found.extend(Self::from_segment(&entry?.path()));
+            if let Some(format) = Self::from_segment(&entry?.path()) {
+                found.push(format);
+            }
         }
         found.dedup();
         Ok(found)
@@ -104,14 +106,18 @@ impl Format {
     /// Detects a log segment by its magic bytes, because RocksDB has `*.log` files too. Returns `None` for a
     /// corrupt segment, which the engine reports.
     fn from_segment(path: &Path) -> Option<Self> {
-        let mut magic = [0; MAGIC.len()];
-        path.extension().filter(|extension| *extension == "log" && path.is_file())?;
-        File::open(path).ok()?.read_exact(&mut magic).ok()?;
-        match (magic.split_last()?, MAGIC.split_last()?) {
-            (found, own) if found == own => Some(Self::Log),
-            ((version, name), (_, own)) if name == own && version.is_ascii_digit() => Some(Self::NewerLog),
-            _ => None,
+        if path.extension()? != "log" || !path.is_file() {
+            return None;
         }
+        let mut magic = [0; MAGIC.len()];
+        File::open(path).ok()?.read_exact(&mut magic).ok()?;
+        if magic == *MAGIC {
+            return Some(Self::Log);
+        }
+
+        // The last byte is the format's version.
+        let (version, name) = magic.split_last()?;
+        if MAGIC.starts_with(name) && version.is_ascii_digit() { Some(Self::NewerLog) } else { None }
     }
 }
 

@@ -58,8 +58,12 @@ impl MemoryEngine {
 
 impl Engine for MemoryEngine {
     fn scan(&self, prefix: &[u8], visit: &mut ScanCallback<'_>) -> io::Result<()> {
+        // The callback may use a clone of this engine, so it runs without the lock.
         let map = self.shared.lock().map.clone();
-        map.iter().filter(|(key, _)| key.starts_with(prefix)).try_for_each(|(key, value)| visit(key, value))
+        for (key, value) in map.iter().filter(|(key, _)| key.starts_with(prefix)) {
+            visit(key, value)?;
+        }
+        Ok(())
     }
 
     fn commit(&mut self, batch: &Batch) -> io::Result<()> {

@@ -93,8 +93,9 @@ impl std::fmt::Debug for RocksDbEngine {
 /// Refuses a database without a write-ahead log, which RocksDB would open without the newest writes. It writes its
 /// options file after the first log, and always keeps a log from then on.
 fn check_write_ahead_log(dir: &Path) -> io::Result<()> {
-    let entries = dir.read_dir().into_iter().flatten().flatten();
-    let names = Vec::from_iter(entries.filter_map(|entry| entry.file_name().into_string().ok()));
+    // A directory that cannot be read is reported when the database opens.
+    let Ok(entries) = dir.read_dir() else { return Ok(()) };
+    let names: Vec<_> = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect();
 
     let was_opened = names.iter().any(|name| name.starts_with("OPTIONS-"));
     let has_log = names.iter().any(|name| name.ends_with(".log"));

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 
 use super::MvccState;
-use super::history::KeyHistory;
 use super::scan::RangeScan;
 use super::version::StoredKeyVersion;
 use crate::{
@@ -68,11 +67,14 @@ impl MvccState {
 
     fn compare(&self, compare: &Compare, at: Revision) -> bool {
         if let KeyRange::Key(key) = &compare.range {
-            return self
-                .at(key, at)
-                .map_or_else(|| compare.holds(None), |version| version.satisfies(compare));
+            return match self.at(key, at) {
+                Some(version) => version.satisfies(compare),
+                None => compare.holds(None),
+            };
         }
-        let mut kvs = self.histories(&compare.range).filter_map(|(_, h)| h.at(at)).peekable();
+
+        // As in etcd, an empty range is compared like one absent key.
+        let mut kvs = self.histories(&compare.range).filter_map(|(_, history)| history.at(at)).peekable();
         if kvs.peek().is_none() {
             return compare.holds(None);
         }
@@ -157,39 +159,64 @@ impl WriteTxn<'_> {
     }
 
     fn put(&mut self, put: PutRequest) -> PutResponse {
-        let existing = self.state.index.get_key_value(&put.key);
-        let old = existing.and_then(|(_, history)| history.current());
-        let before = old.map(StoredKeyVersion::metadata);
-        let kv = KeyValue {
-            // Reuse the index's key, so that all versions of a key share one allocation.
-            key: existing.map_or(put.key, |(key, _)| key.clone()),
-            value: old.filter(|_| put.ignore_value).map_or(put.value, StoredKeyVersion::value),
-            create_revision: before.as_ref().map_or(self.revision, |old| old.create_revision),
+        let mut kv = KeyValue {
+            key: put.key,
+            value: put.value,
+            create_revision: self.revision,
             mod_revision: self.revision,
-            version: before.map_or(1, |old| old.version + 1),
-            lease: old.filter(|_| put.ignore_lease).map_or(put.lease, |old| old.lease),
+            version: 1,
+            lease: put.lease,
         };
+
+        if let Some((key, history)) = self.state.index.get_key_value(&kv.key) {
+            // Reuse the index's key, so that all versions of a key share one allocation.
+            kv.key = key.clone();
+            if let Some(old) = history.current() {
+                let before = old.metadata();
+                kv.create_revision = before.create_revision;
+                kv.version = before.version + 1;
+                if put.ignore_value {
+                    kv.value = old.value();
+                }
+                if put.ignore_lease {
+                    kv.lease = old.lease;
+                }
+            }
+        }
+
         let prev = self.record(EventKind::Put, kv);
-        PutResponse { revision: self.current_revision(), prev: prev.filter(|_| put.prev_kv) }
+        PutResponse { revision: self.current_revision(), prev: if put.prev_kv { prev } else { None } }
     }
 
     fn delete(&mut self, request: DeleteRequest) -> DeleteResponse {
         let mut response = DeleteResponse::default();
-        let live = |(key, history): (&Bytes, &KeyHistory)| history.current().map(|_| key.clone());
-        let keys: Vec<_> = match &request.range {
-            KeyRange::Key(key) => self.state.index.get_key_value(key).and_then(live).into_iter().collect(),
-            range => self.state.histories(range).filter_map(live).collect(),
-        };
-        for key in keys {
+        for key in self.live_keys(&request.range) {
             let tombstone = KeyValue { key, mod_revision: self.revision, ..KeyValue::default() };
             let prev = self.record(EventKind::Delete, tombstone);
             response.deleted += 1;
-            response.prev.extend(prev.filter(|_| request.prev_kv));
+            if request.prev_kv
+                && let Some(prev) = prev
+            {
+                response.prev.push(prev);
+            }
         }
         response.revision = self.current_revision();
         response
     }
 
+    fn live_keys(&self, range: &KeyRange) -> Vec<Bytes> {
+        // A single key, the usual case, is looked up without building the bounds of a range.
+        if let KeyRange::Key(key) = range {
+            return match self.state.index.get_key_value(key) {
+                Some((key, history)) if history.current().is_some() => vec![key.clone()],
+                _ => Vec::new(),
+            };
+        }
+        let live = self.state.histories(range).filter(|(_, history)| history.current().is_some());
+        live.map(|(key, _)| key.clone()).collect()
+    }
+
+    /// Adds a version and its event, and returns the version that it replaces.
     fn record(&mut self, kind: EventKind, kv: KeyValue) -> Option<KeyValue> {
         let sub = u32::try_from(self.events.len()).unwrap_or(u32::MAX);
         let prev = self.state.add_version(kv.clone(), sub);

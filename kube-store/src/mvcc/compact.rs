@@ -30,7 +30,7 @@ impl MvccState {
             revision += 1;
             excess = excess.saturating_sub(self.superseded_bytes(revision));
         }
-        (revision > start).then_some(revision)
+        if revision > start { Some(revision) } else { None }
     }
 
     /// Returns the size of the versions that `revision` has overwritten or deleted.

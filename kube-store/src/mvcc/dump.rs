@@ -42,11 +42,9 @@ impl StateDump {
         if state.compacted > 0 {
             preamble.push_back(MvccChange::Compact { revision: state.compacted });
         }
-        let record = |(key, value): (&Bytes, &Bytes)| MvccChange::Record {
-            key: key.clone(),
-            value: Some(value.clone()),
-        };
-        preamble.extend(state.records.iter().map(record));
+        for (key, value) in &state.records {
+            preamble.push_back(MvccChange::Record { key: key.clone(), value: Some(value.clone()) });
+        }
         Self { preamble, first: state.log.first(), last: state.head, next: DumpPosition::Key(None) }
     }
 

@@ -50,7 +50,7 @@ impl KeyHistory {
 
     /// Returns the key's version at the head revision, or `None` if it is deleted.
     pub(crate) fn current(&self) -> Option<&StoredKeyVersion> {
-        Some(&self.latest).filter(|version| version.is_live())
+        if self.latest.is_live() { Some(&self.latest) } else { None }
     }
 
     /// Returns the key's version at `revision`, or `None` if it did not exist then.
@@ -76,8 +76,11 @@ impl KeyHistory {
     ) -> Option<(Option<&StoredKeyVersion>, &StoredKeyVersion)> {
         let at = self.count_before(revision, sub);
         let version = self.older.get(at).unwrap_or(&self.latest);
-        let prev = at.checked_sub(1).and_then(|at| self.older.get(at)).filter(|prev| prev.is_live());
-        ((version.revision, version.sub) == (revision, sub)).then_some((prev, version))
+        if version.revision != revision || version.sub != sub {
+            return None;
+        }
+        let prev = self.older[..at].last().filter(|prev| prev.is_live());
+        Some((prev, version))
     }
 
     /// Compresses the version written at this revision and sub-revision, or the next retained one.
@@ -97,20 +100,28 @@ impl KeyHistory {
     /// whether none is left. A tombstone exactly at `revision` stays until the next compaction, so that a
     /// watch from there still reports it after a restart.
     pub(crate) fn compact(&mut self, revision: Revision, mut dropped: impl FnMut(&StoredKeyVersion)) -> bool {
-        let is_obsolete = |v: &StoredKeyVersion| !v.is_live() && v.revision < revision;
+        let is_obsolete = |version: &StoredKeyVersion| !version.is_live() && version.revision < revision;
+
         if self.latest.revision <= revision {
             // Free the vector's capacity too, because most keys are not changed again soon.
-            std::mem::take(&mut self.older).iter().for_each(&mut dropped);
+            for version in &std::mem::take(&mut self.older) {
+                dropped(version);
+            }
             let is_removed = is_obsolete(&self.latest);
             if is_removed {
                 dropped(&self.latest);
             }
             return is_removed;
         }
-        let seen = self.older.partition_point(|v| v.revision <= revision);
-        let last_is_obsolete = seen.checked_sub(1).and_then(|i| self.older.get(i)).is_some_and(is_obsolete);
-        let cut = if last_is_obsolete { seen } else { seen.saturating_sub(1) };
-        self.older.drain(..cut).for_each(|v| dropped(&v));
+
+        // A read at `revision` sees the last version up to there, so that one stays unless it is a tombstone.
+        let mut cut = self.older.partition_point(|version| version.revision <= revision);
+        if self.older[..cut].last().is_some_and(|version| !is_obsolete(version)) {
+            cut -= 1;
+        }
+        for version in self.older.drain(..cut) {
+            dropped(&version);
+        }
         false
     }
 }

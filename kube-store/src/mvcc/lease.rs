@@ -97,9 +97,10 @@ impl MvccState {
 
     pub(crate) fn revoke(&mut self, id: i64) -> Result<LeaseResponse> {
         let lease = self.leases.by_id.get(&id).ok_or(Precondition::LeaseNotFound(id))?;
-        let delete = |key: &Bytes| Op::Delete(DeleteRequest::new(KeyRange::Key(key.clone())));
-        let txn = TxnRequest::of(lease.keys.iter().map(delete));
-        let revision = self.apply(txn)?.revision;
+        // One transaction deletes all keys, so that they disappear in the same revision.
+        let deletes = lease.keys.iter().map(|key| Op::Delete(DeleteRequest::new(KeyRange::Key(key.clone()))));
+        let revision = self.apply(TxnRequest::of(deletes))?.revision;
+
         self.leases.remove(id);
         self.queue_change(MvccChange::Revoke { id });
         Ok(LeaseResponse::Revoked { revision })
@@ -141,12 +142,10 @@ impl MvccState {
         for (id, left) in checkpoints {
             let Some(lease) = self.leases.by_id.get_mut(id) else { continue };
             let ttl = lease.ttl;
-            let left = Some((*left).min(lease.ttl));
-            lease.checkpointed_ttl = left;
-            self.leases.set_deadline(*id, |lease| {
-                lease.deadline.min(now + lease.checkpointed_ttl.unwrap_or(lease.ttl))
-            });
-            self.queue_change(MvccChange::Grant { id: *id, ttl, left });
+            let left = (*left).min(ttl);
+            lease.checkpointed_ttl = Some(left);
+            self.leases.set_deadline(*id, |lease| lease.deadline.min(now + left));
+            self.queue_change(MvccChange::Grant { id: *id, ttl, left: Some(left) });
         }
     }
 

@@ -82,8 +82,10 @@ impl EventLog {
 
     /// Reduces the oldest full entry to its keys if its revision is before `end`, and returns its events.
     pub(super) fn reduce_to_keys(&mut self, end: Revision) -> Option<Box<[Event]>> {
-        let is_due = self.reduced_end() < end;
-        let entry = self.entries.get_mut(self.reduced).filter(|_| is_due)?;
+        if self.reduced_end() >= end {
+            return None;
+        }
+        let entry = self.entries.get_mut(self.reduced)?;
         let EventLogEntry::Events(events) = entry else { return None };
         let events = std::mem::take(events);
         *entry = EventLogEntry::Keys(events.iter().map(|event| event.kv.key.clone()).collect());

@@ -63,10 +63,11 @@ impl MvccState {
     /// value (`None`: absent). Returns whether the value matched.
     pub(crate) fn swap_records(
         &mut self,
-        (name, value): &(Bytes, Option<Bytes>),
+        expected: &(Bytes, Option<Bytes>),
         changes: Vec<(Bytes, Option<Bytes>)>,
         quota: u64,
     ) -> Result<bool> {
+        let (name, value) = expected;
         let is_match = self.records.get(name) == value.as_ref();
         if is_match {
             self.write_records(changes, quota)?;

@@ -57,14 +57,17 @@ impl MvccState {
             return Ok(());
         }
 
-        let mut may_use_reserve = |put: &PutRequest| {
-            let is_small = |old: &StoredKeyVersion| cost(put) <= old.cost(&put.key) + SMALL_GROWTH;
-            has_reserve_prefix(put, config) || self.at(&put.key, self.head).is_some_and(is_small)
-        };
-        if excess <= config.quota_reserve_bytes && all_puts(request, &mut may_use_reserve) {
+        let may_use_reserve = excess <= config.quota_reserve_bytes
+            && all_puts(request, &mut |put| has_reserve_prefix(put, config) || self.is_small_update(put));
+        if may_use_reserve {
             return Ok(());
         }
         Err(Error::NoSpace { used: self.bytes, quota })
+    }
+
+    /// Whether a put replaces a value with one that is at most slightly larger.
+    fn is_small_update(&self, put: &PutRequest) -> bool {
+        self.at(&put.key, self.head).is_some_and(|old| cost(put) <= old.cost(&put.key) + SMALL_GROWTH)
     }
 
     /// Rejects puts that would exceed `quota`. Deletes, and puts that grow nothing, are always allowed.
@@ -75,19 +78,20 @@ impl MvccState {
         config: &Config,
     ) -> Result<()> {
         let fits = |growth: u64| self.live_bytes.saturating_add(growth) <= quota.bytes;
+        // Most writes are far from the quota, and are admitted without looking up their keys.
         if self.keys < quota.keys && fits(growth(request)) {
             return Ok(());
         }
 
         let mut total = 0;
-        let mut is_allowed = |put: &PutRequest| {
+        let is_allowed = all_puts(request, &mut |put| {
             let old = self.at(&put.key, self.head);
             let growth = cost(put).saturating_sub(old.map_or(0, |old| old.cost(&put.key)));
             total += growth;
             let has_room = fits(total) && (old.is_some() || self.keys < quota.keys);
             growth == 0 || has_room || self.fits_in_reserve(put, total, config)
-        };
-        if all_puts(request, &mut is_allowed) {
+        });
+        if is_allowed {
             return Ok(());
         }
         let QuotaStatus { used, limit } = self.live_usage(quota);
@@ -99,14 +103,16 @@ impl MvccState {
     fn fits_in_reserve(&self, put: &PutRequest, growth: u64, config: &Config) -> bool {
         let reserve = config.live_reserve();
         let is_marked = config.is_marked_for_deletion;
-        let (total, owned) =
-            self.reserve_usage.as_ref().map_or((0, 0), |used| (used.total, used.of_owner(&put.key)));
+        let total = self.reserve_usage.as_ref().map_or(0, |usage| usage.total);
+        let owned = self.reserve_usage.as_ref().map_or(0, |usage| usage.of_owner(&put.key));
 
         let share = match self.at(&put.key, self.head) {
             _ if has_reserve_prefix(put, config) => reserve / 2,
+            // Other keys can only be updated, and only by a little.
             None => return false,
             Some(_) if growth > MAX_RESERVE_GROWTH => return false,
             Some(_) if !is_marked(&put.value) => reserve / 4,
+            // The mark for deletion itself, which is how space is freed, has an allowance of its own.
             Some(old) if growth <= SMALL_GROWTH && !is_marked(&old.value()) => {
                 return growth.saturating_add_signed(total) <= reserve + self.keys * MARK_BYTES_PER_KEY;
             }
@@ -133,19 +139,26 @@ impl MvccState {
 
 /// Returns the bytes that the puts add to the history, for the larger of the two branches.
 pub(crate) fn growth(request: &TxnRequest) -> u64 {
-    let of_op = |op: &Op| match op {
-        Op::Put(put) => cost(put),
-        Op::Range(_) | Op::Delete(_) => 0,
-        Op::Txn(txn) => growth(txn),
-    };
-    let of_list = |list: &[Op]| list.iter().map(of_op).fold(0, u64::saturating_add);
-    of_list(&request.success).max(of_list(&request.failure))
+    branch_growth(&request.success).max(branch_growth(&request.failure))
+}
+
+fn branch_growth(ops: &[Op]) -> u64 {
+    let mut total: u64 = 0;
+    for op in ops {
+        match op {
+            Op::Put(put) => total = total.saturating_add(cost(put)),
+            Op::Txn(txn) => total = total.saturating_add(growth(txn)),
+            Op::Range(_) | Op::Delete(_) => {}
+        }
+    }
+    total
 }
 
 fn cost(put: &PutRequest) -> u64 {
     StoredKeyVersion::cost_of(put.key.len() + put.value.len())
 }
 
+/// Whether `holds` is true of every put, in both branches and in nested transactions.
 fn all_puts(request: &TxnRequest, holds: &mut dyn FnMut(&PutRequest) -> bool) -> bool {
     request.success.iter().chain(&request.failure).all(|op| match op {
         Op::Put(put) => holds(put),

@@ -14,7 +14,7 @@
 
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, BufMut, Bytes};
 
 use crate::engine::Batch;
 use crate::{Error, KeyValue, Result, Revision};
@@ -75,15 +75,15 @@ pub(crate) enum MvccChange {
 impl MvccChange {
     /// Encodes the change into an engine batch.
     pub(crate) fn encode(&self, batch: &mut Batch) {
-        let number = |n: i64| move |buffer: &mut Vec<u8>| buffer.extend_from_slice(&n.to_be_bytes());
         match self {
-            Self::Format => put_with_checksum(batch, b"f", number(FORMAT_VERSION)),
+            Self::Format => put_with_checksum(batch, b"f", |buffer| buffer.put_i64(FORMAT_VERSION)),
             Self::Write { sub, kv } => encode_version(kv, *sub, batch),
             Self::Drop { revision, sub } => batch.delete(&version_key(*revision, *sub)),
-            Self::Compact { revision } => put_with_checksum(batch, b"m", number(*revision)),
+            Self::Compact { revision } => put_with_checksum(batch, b"m", |buffer| buffer.put_i64(*revision)),
             Self::Grant { id, ttl, left } => put_with_checksum(batch, &lease_key(*id), |buffer| {
-                for time in [Some(ttl), left.as_ref()].into_iter().flatten() {
-                    number(i64::try_from(time.as_millis()).unwrap_or(i64::MAX))(buffer);
+                put_millis(buffer, *ttl);
+                if let Some(left) = left {
+                    put_millis(buffer, *left);
                 }
             }),
             Self::Revoke { id } => batch.delete(&lease_key(*id)),
@@ -107,17 +107,28 @@ impl MvccChange {
 
     /// Decodes an engine entry that the engine has already verified. The result shares memory with `value`.
     pub(crate) fn decode_verified(key: &[u8], mut value: Bytes) -> Result<Self> {
-        let change = value.len().checked_sub(size_of::<u32>()).and_then(|length| {
-            value.truncate(length);
-            decode(key, value)
-        });
-        change.ok_or_else(|| match key.first() {
-            Some(b'r') => {
-                Error::ForeignData { owner: "a member of a Raft group: start it as that member".into() }
-            }
-            _ => Error::corrupt(format!("malformed entry {}", key.escape_ascii())),
-        })?
+        let Some(length) = value.len().checked_sub(size_of::<u32>()) else { return Err(malformed(key)) };
+        value.truncate(length);
+
+        if key.starts_with(b"f") {
+            return match take_i64(&mut value.as_ref()) {
+                Some(FORMAT_VERSION) => Ok(Self::Format),
+                Some(other) => Err(Error::corrupt(format!(
+                    "unknown format {other}: run the release that wrote it, or restore a snapshot"
+                ))),
+                None => Err(malformed(key)),
+            };
+        }
+        decode_body(key, value).ok_or_else(|| malformed(key))
     }
+}
+
+/// Returns the error for an entry that is not one of the MVCC state's.
+fn malformed(key: &[u8]) -> Error {
+    if key.starts_with(b"r") {
+        return Error::ForeignData { owner: "a member of a Raft group: start it as that member".into() };
+    }
+    Error::corrupt(format!("malformed entry {}", key.escape_ascii()))
 }
 
 /// Encodes a key's version with sub-revision `sub` into a batch.
@@ -142,47 +153,46 @@ pub(crate) fn checksum(key: &[u8], value: &[u8]) -> [u8; 4] {
     sum.finalize().to_be_bytes()
 }
 
-fn decode(key: &[u8], body: Bytes) -> Option<Result<MvccChange>> {
+/// Decodes an entry other than the format marker, from a value without its checksum.
+fn decode_body(key: &[u8], body: Bytes) -> Option<MvccChange> {
     let (kind, mut key) = key.split_first()?;
     let mut value = body.as_ref();
-    Some(Ok(match kind {
-        b'f' => match take_i64(&mut value)? {
-            FORMAT_VERSION => MvccChange::Format,
-            other => {
-                let message =
-                    format!("unknown format {other}: run the release that wrote it, or restore a snapshot");
-                return Some(Err(Error::corrupt(message)));
-            }
-        },
+    match kind {
         b'l' => {
-            let mut time = || Some(Duration::from_millis(take_i64(&mut value)?.try_into().ok()?));
-            MvccChange::Grant { id: take_i64(&mut key)?, ttl: time()?, left: time() }
+            let id = take_i64(&mut key)?;
+            let ttl = take_millis(&mut value)?;
+            Some(MvccChange::Grant { id, ttl, left: take_millis(&mut value) })
         }
-        b'm' => MvccChange::Compact { revision: take_i64(&mut value)? },
-        b's' => MvccChange::Record { key: Bytes::copy_from_slice(key), value: Some(body) },
+        b'm' => Some(MvccChange::Compact { revision: take_i64(&mut value)? }),
+        b's' => Some(MvccChange::Record { key: Bytes::copy_from_slice(key), value: Some(body) }),
         b'v' => {
             let mod_revision = take_i64(&mut key)?;
             let sub = take_u32(&mut key)?;
-            MvccChange::Write { sub, kv: decode_kv(mod_revision, body)? }
+            Some(MvccChange::Write { sub, kv: decode_kv(mod_revision, body)? })
         }
-        _ => return None,
-    }))
+        _ => None,
+    }
 }
 
 fn version_key(revision: Revision, sub: u32) -> [u8; 13] {
     let mut key = [b'v'; 13];
-    let [_, rest @ ..] = &mut key;
-    let (high, low) = rest.split_at_mut(8);
-    high.copy_from_slice(&revision.to_be_bytes());
-    low.copy_from_slice(&sub.to_be_bytes());
+    key[1..9].copy_from_slice(&revision.to_be_bytes());
+    key[9..].copy_from_slice(&sub.to_be_bytes());
     key
 }
 
 fn lease_key(id: i64) -> [u8; 9] {
     let mut key = [b'l'; 9];
-    let [_, rest @ ..] = &mut key;
-    rest.copy_from_slice(&id.to_be_bytes());
+    key[1..].copy_from_slice(&id.to_be_bytes());
     key
+}
+
+fn put_millis(buffer: &mut Vec<u8>, duration: Duration) {
+    buffer.put_i64(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX));
+}
+
+fn take_millis(bytes: &mut &[u8]) -> Option<Duration> {
+    u64::try_from(take_i64(bytes)?).ok().map(Duration::from_millis)
 }
 
 fn encode_kv(kv: &KeyValue, buffer: &mut Vec<u8>) {
@@ -213,13 +223,9 @@ fn decode_kv(mod_revision: Revision, mut body: Bytes) -> Option<KeyValue> {
 }
 
 fn take_i64(bytes: &mut &[u8]) -> Option<i64> {
-    let (number, rest) = bytes.split_first_chunk()?;
-    *bytes = rest;
-    Some(i64::from_be_bytes(*number))
+    bytes.try_get_i64().ok()
 }
 
 fn take_u32(bytes: &mut &[u8]) -> Option<u32> {
-    let (number, rest) = bytes.split_first_chunk()?;
-    *bytes = rest;
-    Some(u32::from_be_bytes(*number))
+    bytes.try_get_u32().ok()
 }

@@ -35,8 +35,9 @@ pub(crate) struct RangeCountCache(VecDeque<RemainingKeyCount>);
 struct RemainingKeyCount {
     at: Revision,
     end: Option<Bytes>,
-    /// The page's last key and the first key after it.
-    boundary: [Bytes; 2],
+    /// The page's last key. A read that starts after it, and up to `next_key`, has `count` keys.
+    last_key: Bytes,
+    next_key: Bytes,
     count: u64,
 }
 
@@ -46,11 +47,10 @@ impl RangeCountCache {
 
     /// Returns the cached number of keys from `start` to `end` at revision `at`.
     fn find(&self, at: Revision, start: &Bytes, end: Option<&Bytes>) -> Option<u64> {
-        let is_match = |rest: &&RemainingKeyCount| {
-            let [last, next] = &rest.boundary;
-            rest.at == at && last < start && start <= next && rest.end.as_ref() == end
-        };
-        self.0.iter().rev().find(is_match).map(|rest| rest.count)
+        let found = self.0.iter().rev().find(|rest| {
+            rest.at == at && rest.last_key < start && start <= &rest.next_key && rest.end.as_ref() == end
+        });
+        found.map(|rest| rest.count)
     }
 
     fn add(&mut self, rest: RemainingKeyCount) {
@@ -89,8 +89,13 @@ impl RangeScan {
             && let Some([last, next]) = limit.checked_sub(1).and_then(|last| self.kvs.get(last..last + 2))
             && let Some(count) = self.count().checked_sub(limit as u64)
         {
-            let boundary = [last.key.clone(), next.key.clone()];
-            counts.add(RemainingKeyCount { at: self.at, end: self.end.clone(), boundary, count });
+            counts.add(RemainingKeyCount {
+                at: self.at,
+                end: self.end.clone(),
+                last_key: last.key.clone(),
+                next_key: next.key.clone(),
+                count,
+            });
         }
     }
 
@@ -112,6 +117,7 @@ impl RangeScan {
     pub(crate) fn step(&mut self, state: &MvccState, budget: usize) -> Result<bool> {
         state.check_revision(self.at, self.at)?;
         for (visited, (key, history)) in state.histories_between(&self.next, self.end.as_ref()).enumerate() {
+            // The keys after the page are visited only to count them.
             if self.cached_count.is_some() && self.kvs.len() >= self.max_keys {
                 break;
             }
@@ -152,7 +158,9 @@ impl RangeScan {
             self.kvs.truncate(limit);
         }
         if self.request.content == RangeContent::KeysOnly {
-            self.kvs.iter_mut().for_each(|kv| kv.value = Bytes::new());
+            for kv in &mut self.kvs {
+                kv.value = Bytes::new();
+            }
         }
         RangeResponse { revision: self.current, kvs: self.kvs, more, count }
     }

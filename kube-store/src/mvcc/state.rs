@@ -71,7 +71,7 @@ impl MvccState {
             reserve_usage: None,
             records: BTreeMap::new(),
             records_version: 0,
-            outbox: durable.then(Vec::new),
+            outbox: if durable { Some(Vec::new()) } else { None },
             failure: None,
         }
     }
@@ -139,11 +139,17 @@ impl MvccState {
 
     /// Encodes all pending changes into `batch`. Returns the revision to publish once the batch is durable.
     pub(crate) fn encode_changes(&mut self, batch: &mut Batch) -> Revision {
-        self.outbox.iter_mut().flat_map(|outbox| outbox.drain(..)).for_each(|change| change.encode(batch));
-        for revision in self.staged_revision + 1..=self.head {
-            let events = self.events(revision).unwrap_or_default();
-            events.iter().zip(0..).for_each(|(event, sub)| encode_version(&event.kv, sub, batch));
+        if let Some(outbox) = &mut self.outbox {
+            for change in outbox.drain(..) {
+                change.encode(batch);
+            }
         }
+        for revision in self.staged_revision + 1..=self.head {
+            for (event, sub) in self.events(revision).unwrap_or_default().iter().zip(0..) {
+                encode_version(&event.kv, sub, batch);
+            }
+        }
+
         self.staged_revision = self.head;
         self.unstaged_bytes = 0;
         self.head

@@ -37,10 +37,10 @@ impl StoredKeyVersion {
     }
 
     pub(super) fn value(&self) -> Bytes {
-        self.dictionary.as_ref().map_or_else(
-            || self.value.clone(),
-            |dictionary| dictionary.unpack(&self.value, self.unpacked_len),
-        )
+        match &self.dictionary {
+            Some(dictionary) => dictionary.unpack(&self.value, self.unpacked_len),
+            None => self.value.clone(),
+        }
     }
 
     pub(crate) fn kv(&self, key: &Bytes) -> KeyValue {
@@ -71,9 +71,8 @@ impl StoredKeyVersion {
 
     /// Returns the version's uncompressed size in bytes, including bookkeeping overhead.
     pub(crate) fn cost(&self, key: &[u8]) -> u64 {
-        Self::cost_of(
-            key.len() + if self.dictionary.is_some() { self.unpacked_len as usize } else { self.value.len() },
-        )
+        let value_len = if self.dictionary.is_some() { self.unpacked_len as usize } else { self.value.len() };
+        Self::cost_of(key.len() + value_len)
     }
 
     /// Returns the accounted size of a version whose key and value take `bytes` bytes.

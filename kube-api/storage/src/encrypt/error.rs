@@ -5,7 +5,7 @@
 
 use std::fmt::Display;
 
-use kube_api_schema::decode_error::DecodeError;
+use kube_api_schema::decode::DecodeError;
 use kube_api_schema::field::FieldError;
 use kube_api_values::base64;
 

@@ -52,6 +52,7 @@ impl LogEngine {
         if self.free_bytes() < space {
             self.roll_segment(space)?;
         }
+
         let oldest_live = self.index.oldest_live_segment().unwrap_or(self.current);
         let mark = FrameMeta {
             sequence: self.last_frame.sequence + 1,
@@ -60,8 +61,11 @@ impl LogEngine {
         };
         let length = self.buffer.len();
         frame::seal(&mut self.buffer, self.current, mark);
+
         let Some(extent) = self.extents.get_mut(&self.current) else { return Err(missing_segment_error()) };
         self.disk.write(&self.file, &self.buffer, extent.end)?;
+
+        // Nothing in memory changes before the write has succeeded, so that it can be retried.
         let start = extent.end + FRAME_HEADER_LEN as u32;
         extent.end += space as u32;
         self.last_frame = mark;
@@ -149,19 +153,22 @@ impl LogEngine {
 
     /// Starts preallocating the next segment once the active one is half full.
     pub(super) fn preallocate_next(&mut self) -> io::Result<()> {
-        let half = self.extents.get(&self.current).is_some_and(|extent| extent.end > extent.capacity / 2);
-        if half && self.preallocation.is_none() && !self.reserve.is_short() {
-            let next = self.next_segment_number()?;
-            let capacity = self.next_segment_capacity(0);
-            let disk = self.disk.clone();
-            let retired = self.retired.take_if(|_| self.defragmenting.is_none());
-            match SegmentPreallocation::start(disk, next, capacity, retired) {
-                Ok(preallocation) => self.preallocation = Some(preallocation),
-                // The commit that needs the segment creates it, unless a thread can start before.
-                Err(error) => {
-                    tracing::debug!(%error, "failed to start preallocating the next log segment");
-                    self.retired = self.retired.or(retired);
-                }
+        let is_half_full =
+            self.extents.get(&self.current).is_some_and(|extent| extent.end > extent.capacity / 2);
+        if !is_half_full || self.preallocation.is_some() || self.reserve.is_short() {
+            return Ok(());
+        }
+
+        let next = self.next_segment_number()?;
+        let capacity = self.next_segment_capacity(0);
+        // A recycled file keeps old values, which defragmentation is to erase.
+        let retired = if self.defragmenting.is_none() { self.retired.take() } else { None };
+        match SegmentPreallocation::start(self.disk.clone(), next, capacity, retired) {
+            Ok(preallocation) => self.preallocation = Some(preallocation),
+            // The commit that needs the segment creates it, unless a thread can start before.
+            Err(error) => {
+                tracing::debug!(%error, "failed to start preallocating the next log segment");
+                self.retired = self.retired.or(retired);
             }
         }
         Ok(())
@@ -176,8 +183,9 @@ impl LogEngine {
             if self.reserve.keep(&self.disk, segment, extent.capacity) {
                 continue;
             }
-            let spare = self.retired.replace(segment);
-            if let Some(Err(error)) = spare.map(|spare| self.disk.remove(spare)) {
+            if let Some(replaced) = self.retired.replace(segment)
+                && let Err(error) = self.disk.remove(replaced)
+            {
                 tracing::warn!(%error, "failed to remove obsolete log segment");
             }
         }

@@ -25,8 +25,10 @@ pub(super) const SCAN_RATIO: usize = 4;
 pub(super) struct SegmentCleaner {
     window: SegmentReader,
     offset: usize,
-    /// The offsets at which the current frame's entries end and the next frame starts.
-    frame: (usize, usize),
+    /// The offset at which the current frame's entries end.
+    entries_end: usize,
+    /// The offset at which the next frame starts, after the current one's padding.
+    next_frame: usize,
     end: usize,
     key: Vec<u8>,
 }
@@ -39,11 +41,16 @@ impl LogEngine {
         if self.cleaner.as_ref().is_some_and(|cleaner| cleaner.window.segment != oldest) {
             self.cleaner = None;
         }
-        if oldest == self.current
-            || (self.cleaner.is_none() && !self.needs_cleaning() && Some(oldest) > self.defragmenting)
-        {
+
+        // The active segment is never cleaned. A segment that was begun is finished, needed or not.
+        if oldest == self.current {
             return Ok(());
         }
+        let is_defragmenting = self.defragmenting.is_some_and(|last| oldest <= last);
+        if self.cleaner.is_none() && !is_defragmenting && !self.needs_cleaning() {
+            return Ok(());
+        }
+
         let mut cleaner = match self.cleaner.take() {
             Some(cleaner) => cleaner,
             None => {
@@ -80,7 +87,8 @@ impl SegmentCleaner {
         Ok(Self {
             window,
             offset: FIRST_FRAME_OFFSET,
-            frame: (FIRST_FRAME_OFFSET, FIRST_FRAME_OFFSET),
+            entries_end: FIRST_FRAME_OFFSET,
+            next_frame: FIRST_FRAME_OFFSET,
             end,
             key: Vec::new(),
         })
@@ -89,9 +97,9 @@ impl SegmentCleaner {
     fn step(&mut self, index: &KeyIndex, moved: &mut Batch, budget: usize) -> io::Result<()> {
         let until = self.offset.saturating_add(budget).min(self.end);
         while self.offset < until {
-            if self.offset == self.frame.0 {
-                self.offset = self.frame.1;
-                self.next_frame()?;
+            if self.offset == self.entries_end {
+                self.offset = self.next_frame;
+                self.enter_frame()?;
             } else {
                 self.next_entry(index, moved)?;
             }
@@ -99,38 +107,40 @@ impl SegmentCleaner {
         Ok(())
     }
 
-    /// Advances to the next frame and verifies its checksum, because copying would give corrupt data a new,
-    /// valid checksum.
-    fn next_frame(&mut self) -> io::Result<()> {
+    /// Advances to the entries of the frame at the cursor and verifies its checksum, because copying would give
+    /// corrupt data a new, valid checksum.
+    fn enter_frame(&mut self) -> io::Result<()> {
         if self.offset == self.end {
             return Ok(());
         }
-        let head = self.window.frame_header(self.offset)?;
-        match head {
-            Some(head) if self.window.verify_frame(self.offset, &head)? => {
-                let start = self.offset + FRAME_HEADER_LEN;
-                self.frame = (start + head.length, self.offset + frame::padded_len(head.length));
-                self.offset = start;
-                Ok(())
-            }
-            _ => Err(self.corruption_error()),
+        let Some(head) = self.window.frame_header(self.offset)? else { return Err(self.corruption_error()) };
+        if !self.window.verify_frame(self.offset, &head)? {
+            return Err(self.corruption_error());
         }
+
+        self.next_frame = self.offset + frame::padded_len(head.length);
+        self.offset += FRAME_HEADER_LEN;
+        self.entries_end = self.offset + head.length;
+        Ok(())
     }
 
+    /// Advances past one entry, and copies it to `moved` if it is the latest value of its key.
     fn next_entry(&mut self, index: &KeyIndex, moved: &mut Batch) -> io::Result<()> {
-        let lengths = self
-            .window
-            .bytes(self.offset, ENTRY_HEADER_LEN)?
-            .and_then(|mut bytes| frame::read_lengths(&mut bytes));
-        let (key, value) = lengths.ok_or_else(|| self.corruption_error())?;
+        let header = self.window.bytes(self.offset, ENTRY_HEADER_LEN)?;
+        let Some(lengths) = header.and_then(|mut bytes| frame::read_lengths(&mut bytes)) else {
+            return Err(self.corruption_error());
+        };
+
+        // The key is copied, because reading the value may move the window.
+        let key_start = self.offset + ENTRY_HEADER_LEN;
         self.key.clear();
-        self.key
-            .extend_from_slice(self.window.bytes(self.offset + ENTRY_HEADER_LEN, key)?.unwrap_or_default());
-        let start = self.offset + ENTRY_HEADER_LEN + key;
-        let length = value.unwrap_or(0);
+        self.key.extend_from_slice(self.window.bytes(key_start, lengths.key)?.unwrap_or_default());
+
+        let start = key_start + lengths.key;
+        let length = lengths.value.unwrap_or(0);
         let location =
             ValueLocation { segment: self.window.segment, offset: start as u32, length: length as u32 };
-        if value.is_some() && index.is_at(&self.key, location) {
+        if lengths.value.is_some() && index.is_at(&self.key, location) {
             match self.window.bytes(start, length)? {
                 Some(value) => moved.put(&self.key, |buffer| buffer.extend_from_slice(value)),
                 None => return Err(self.corruption_error()),

@@ -24,10 +24,14 @@ impl LogEngine {
         self.run_write(|log| {
             log.write_batch(&Batch::default(), MAX_STEP_BYTES.min(capacity / 16) / SCAN_RATIO)
         })?;
-        let oldest = self.extents.keys().next().copied();
-        if oldest <= self.defragmenting {
+
+        if let Some(oldest) = self.extents.keys().next()
+            && self.defragmenting.is_some_and(|last| *oldest <= last)
+        {
             return Ok(true);
         }
+
+        // The files that were kept for reuse still hold old values.
         self.defragmenting = None;
         self.run_write(|log| {
             if let Some(retired) = log.retired.take() {
@@ -44,6 +48,10 @@ impl LogEngine {
         // newly created segment replaces it.
         drop(self.preallocation.take().map(SegmentPreallocation::finish));
         self.defragmenting = Some(self.current);
-        self.roll_segment(0).inspect_err(|_| self.defragmenting = None)
+        let rolled = self.roll_segment(0);
+        if rolled.is_err() {
+            self.defragmenting = None;
+        }
+        rolled
     }
 }

@@ -74,9 +74,13 @@ impl SegmentDir {
         let mut numbers = Vec::new();
         for entry in std::fs::read_dir(&self.dir)? {
             let name = entry?.file_name();
-            let digits = name.to_str().and_then(|name| name.strip_suffix(".log"));
-            let number = digits.and_then(|digits| u32::from_str_radix(digits, 16).ok());
-            numbers.extend(number.filter(|number| self.path(*number).ends_with(&name)));
+            let Some(digits) = name.to_str().and_then(|name| name.strip_suffix(".log")) else { continue };
+            // Another program's `1.log` parses too, but is not the name of segment 1.
+            if let Ok(number) = u32::from_str_radix(digits, 16)
+                && self.path(number).ends_with(&name)
+            {
+                numbers.push(number);
+            }
         }
         numbers.sort_unstable();
         Ok(numbers)
@@ -147,11 +151,15 @@ impl SegmentDir {
         capacity: u32,
         retired: Option<u32>,
     ) -> io::Result<File> {
-        let fits = |old: &u32| self.open(*old).is_ok_and(|(_, size)| size == capacity);
-        let recycled = retired.filter(fits);
-        if let (Some(retired), None) = (retired, recycled) {
-            self.remove(retired)?;
+        let mut recycled = None;
+        if let Some(old) = retired {
+            if self.open(old).is_ok_and(|(_, size)| size == capacity) {
+                recycled = Some(old);
+            } else {
+                self.remove(old)?;
+            }
         }
+
         let file = match recycled {
             Some(old) => {
                 self.fail_point()?;
@@ -168,6 +176,7 @@ impl SegmentDir {
                 open(temp_path, SYNC_WRITE_FLAGS)?
             }
         };
+
         self.write(&file, &write_header(segment, capacity), 0)?;
         self.fail_point()?;
         file.sync_all()?;
@@ -255,9 +264,10 @@ fn write_header(segment: u32, capacity: u32) -> [u8; SEGMENT_HEADER_LEN as usize
     header
 }
 
+/// Returns the capacity in a segment's header, or `None` if the header is invalid or another segment's.
 fn read_header(segment: u32, header: &[u8; SEGMENT_HEADER_LEN as usize]) -> Option<u32> {
     let capacity = u32::from_be_bytes(*header.get(20..)?.first_chunk()?);
-    (*header == write_header(segment, capacity)).then_some(capacity)
+    if *header == write_header(segment, capacity) { Some(capacity) } else { None }
 }
 
 /// Whether the disk, or the user's quota on it, is full.

@@ -55,6 +55,13 @@ pub(super) struct FrameEntry<'a> {
     pub(super) value_offset: usize,
 }
 
+/// The lengths of an entry's key and value.
+pub(super) struct EntryLengths {
+    pub(super) key: usize,
+    /// `None` for a tombstone.
+    pub(super) value: Option<usize>,
+}
+
 /// Encodes the entries of all `parts` into `buffer`, after zeroed space for the header.
 pub(super) fn encode(buffer: &mut Vec<u8>, parts: &[&Batch]) -> io::Result<()> {
     buffer.clear();
@@ -87,22 +94,28 @@ pub(super) fn padded_len(length: usize) -> usize {
 /// Fills in the header of a frame from [`encode`], and pads the frame.
 pub(super) fn seal(buffer: &mut Vec<u8>, segment: u32, mark: FrameMeta) {
     let length = u32::try_from(buffer.len() - FRAME_HEADER_LEN).unwrap_or(u32::MAX);
-    let unsynced = u32::try_from(mark.sequence - mark.synced).unwrap_or(u32::MAX);
     let Some((head, entries)) = buffer.split_first_chunk_mut::<FRAME_HEADER_LEN>() else { return };
-    let mut fields = [0; FRAME_HEADER_LEN - 8];
-    fields[..8].copy_from_slice(&mark.sequence.to_be_bytes());
-    fields[8..12].copy_from_slice(&unsynced.to_be_bytes());
-    fields[12..].copy_from_slice(&(segment - mark.oldest).to_be_bytes());
+
+    let fields = mark.encode(segment);
+    let mut sum = header_hasher(segment, length, &fields);
+    sum.update(entries);
+
     head[..4].copy_from_slice(&length.to_be_bytes());
-    head[4..8].copy_from_slice(&checksum(segment, length, &fields, entries).to_be_bytes());
+    head[4..8].copy_from_slice(&sum.finalize().to_be_bytes());
     head[8..].copy_from_slice(&fields);
     buffer.resize(buffer.len().next_multiple_of(ALIGN), 0);
 }
 
-fn checksum(segment: u32, length: u32, fields: &[u8; FRAME_HEADER_LEN - 8], entries: &[u8]) -> u32 {
-    let mut sum = header_hasher(segment, length, fields);
-    sum.update(entries);
-    sum.finalize()
+impl FrameMeta {
+    /// Encodes the header fields that follow the length and the checksum.
+    fn encode(self, segment: u32) -> [u8; FRAME_HEADER_LEN - 8] {
+        let unsynced = u32::try_from(self.sequence - self.synced).unwrap_or(u32::MAX);
+        let mut fields = [0; FRAME_HEADER_LEN - 8];
+        fields[..8].copy_from_slice(&self.sequence.to_be_bytes());
+        fields[8..12].copy_from_slice(&unsynced.to_be_bytes());
+        fields[12..].copy_from_slice(&(segment - self.oldest).to_be_bytes());
+        fields
+    }
 }
 
 fn header_hasher(segment: u32, length: u32, fields: &[u8; FRAME_HEADER_LEN - 8]) -> crc32fast::Hasher {
@@ -124,19 +137,19 @@ impl FrameHeader {
         let sequence = read_u64(&mut rest)?;
         let unsynced = read_u32(&mut rest)?;
         let behind = read_u32(&mut rest)?;
-        let synced = sequence.checked_sub(unsynced.into()).filter(|_| unsynced > 0)?;
+
+        // No frame is synced before it is written. This also rejects the zeros after the last frame.
+        if unsynced == 0 {
+            return None;
+        }
+        let synced = sequence.checked_sub(unsynced.into())?;
         let mark = FrameMeta { sequence, synced, oldest: segment.checked_sub(behind)? };
         Some(Self { mark, length: length as usize, checksum: sum })
     }
 
     /// Returns a hasher primed with the header fields, ready for the entries.
     pub(super) fn header_hasher(&self, segment: u32) -> crc32fast::Hasher {
-        let mut fields = [0; FRAME_HEADER_LEN - 8];
-        let unsynced = u32::try_from(self.mark.sequence - self.mark.synced).unwrap_or(u32::MAX);
-        fields[..8].copy_from_slice(&self.mark.sequence.to_be_bytes());
-        fields[8..12].copy_from_slice(&unsynced.to_be_bytes());
-        fields[12..].copy_from_slice(&(segment - self.mark.oldest).to_be_bytes());
-        header_hasher(segment, u32::try_from(self.length).unwrap_or(u32::MAX), &fields)
+        header_hasher(segment, u32::try_from(self.length).unwrap_or(u32::MAX), &self.mark.encode(segment))
     }
 
     /// Whether `sum` matches the checksum in the header.
@@ -149,23 +162,25 @@ impl FrameHeader {
 pub(super) fn entries(payload: &[u8]) -> impl Iterator<Item = FrameEntry<'_>> {
     let mut rest = payload;
     std::iter::from_fn(move || {
-        let (key, value) = read_lengths(&mut rest)?;
-        let (key, after) = rest.split_at_checked(key)?;
-        let at = payload.len() - after.len();
-        let (value, after) = match value {
-            Some(length) => after.split_at_checked(length).map(|(value, after)| (Some(value), after))?,
-            None => (None, after),
+        let lengths = read_lengths(&mut rest)?;
+        let key = rest.split_off(..lengths.key)?;
+        let value_offset = payload.len() - rest.len();
+        let value = match lengths.value {
+            Some(length) => Some(rest.split_off(..length)?),
+            None => None,
         };
-        rest = after;
-        Some(FrameEntry { key, value, value_offset: at })
+        Some(FrameEntry { key, value, value_offset })
     })
 }
 
 /// Decodes the key and value lengths at the start of an entry.
-pub(super) fn read_lengths(bytes: &mut &[u8]) -> Option<(usize, Option<usize>)> {
-    let key = read_u32(bytes)?;
-    let value = read_u32(bytes)?;
-    Some((key as usize, (value != TOMBSTONE).then_some(value as usize)))
+pub(super) fn read_lengths(bytes: &mut &[u8]) -> Option<EntryLengths> {
+    let key = read_u32(bytes)? as usize;
+    let value = match read_u32(bytes)? {
+        TOMBSTONE => None,
+        length => Some(length as usize),
+    };
+    Some(EntryLengths { key, value })
 }
 
 fn read_u32(bytes: &mut &[u8]) -> Option<u32> {

@@ -63,7 +63,8 @@ impl LogHead {
         let (segment, rest) = bytes.strip_prefix(MAGIC)?.split_first_chunk()?;
         let sequence = u64::from_be_bytes(*rest.first_chunk()?);
         let head = Self { segment: u32::from_be_bytes(*segment), sequence };
-        (head.encode() == bytes).then_some(head)
+        // Encoding it again verifies the checksum.
+        if head.encode() == bytes { Some(head) } else { None }
     }
 }
 

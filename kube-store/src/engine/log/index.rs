@@ -63,8 +63,8 @@ impl KeyIndex {
         prefix: &'a [u8],
     ) -> impl Iterator<Item = (&'a [u8], ValueLocation)> {
         let from = self.locations.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded));
-        from.map(|(key, location)| (key.borrow(), *location))
-            .take_while(move |(key, _): &(&[u8], ValueLocation)| key.starts_with(prefix))
+        from.map(|(key, location)| (key.as_slice(), *location))
+            .take_while(move |(key, _)| key.starts_with(prefix))
     }
 
     /// Returns the oldest segment that holds a live value.
@@ -95,20 +95,22 @@ impl KeyIndexBuilder {
 
     /// Sets or removes a key's location, like [`KeyIndex::set`].
     pub(super) fn set(&mut self, key: &[u8], location: Option<ValueLocation>) -> Option<ValueLocation> {
-        let Some(sorted_runs) = key.first().and_then(|first| self.sorted_runs.get_mut(usize::from(*first)))
-        else {
+        let Some(run) = key.first().and_then(|first| self.sorted_runs.get_mut(usize::from(*first))) else {
             return self.index.set(key, location);
         };
-        let sorts_last = sorted_runs.last().is_none_or(|(last, _)| Borrow::<[u8]>::borrow(last) < key);
+
+        let sorts_last = run.last().is_none_or(|(last, _)| last.as_slice() < key);
         if sorts_last {
             if location.is_some() {
-                sorted_runs.push((IndexKey::new(key), location));
+                run.push((IndexKey::new(key), location));
                 self.index.update_live_bytes(key, None, location);
             }
             return None;
         }
-        let found = sorted_runs.binary_search_by(|(buffered, _)| Borrow::<[u8]>::borrow(buffered).cmp(key));
-        match found.ok().and_then(|at| sorted_runs.get_mut(at)) {
+
+        // A buffered key is updated in place, and stays in its run even if it is removed.
+        let found = run.binary_search_by(|(buffered, _)| buffered.as_slice().cmp(key));
+        match found.ok().and_then(|at| run.get_mut(at)) {
             Some((_, buffered)) => {
                 let old = std::mem::replace(buffered, location);
                 self.index.update_live_bytes(key, old, location);
@@ -152,10 +154,8 @@ impl IndexKey {
             None => Self::Boxed(key.into()),
         }
     }
-}
 
-impl Borrow<[u8]> for IndexKey {
-    fn borrow(&self) -> &[u8] {
+    fn as_slice(&self) -> &[u8] {
         match self {
             Self::Inline(length, bytes) => bytes.get(..usize::from(*length)).unwrap_or_default(),
             Self::Boxed(bytes) => bytes,
@@ -163,11 +163,15 @@ impl Borrow<[u8]> for IndexKey {
     }
 }
 
+impl Borrow<[u8]> for IndexKey {
+    fn borrow(&self) -> &[u8] {
+        self.as_slice()
+    }
+}
+
 impl Ord for IndexKey {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        let a: &[u8] = self.borrow();
-        let b: &[u8] = other.borrow();
-        a.cmp(b)
+        self.as_slice().cmp(other.as_slice())
     }
 }
 

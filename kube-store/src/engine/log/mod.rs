@@ -2,7 +2,6 @@
 //!
 //! Each batch is appended as one frame with one synchronous write. An in-memory index locates the latest
 //! value of each key, and is rebuilt from the log on open.
-//!
 //! ```text
 //! lock              held while the engine lives
 //! kube-store.head   a frame that the log must contain, so that the loss of its newest segments is noticed
@@ -205,6 +204,7 @@ impl LogEngine {
     fn write_batch(&mut self, batch: &Batch, bytes: usize) -> io::Result<()> {
         self.reserve.maintain(&self.disk, bytes);
 
+        // On a full disk, a frame must fit in one spare file, so moved entries may get frames of their own.
         let ratio = self.reserve.scan_ratio(|| self.used_bytes());
         let mut budget = MIN_SCAN_BYTES.max(bytes.saturating_mul(ratio));
         let per_frame = self.reserve.max_scan_bytes();
@@ -232,10 +232,11 @@ impl LogEngine {
 
     /// Returns the total size of all segments, counting only the used part of the active one.
     fn used_bytes(&self) -> u64 {
-        let bytes = |(segment, extent): (&u32, &SegmentExtent)| {
-            u64::from(if *segment == self.current { extent.end } else { extent.capacity })
-        };
-        self.extents.iter().map(bytes).sum()
+        let mut bytes = 0;
+        for (segment, extent) in &self.extents {
+            bytes += u64::from(if *segment == self.current { extent.end } else { extent.capacity });
+        }
+        bytes
     }
 }
 

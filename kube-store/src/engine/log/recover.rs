@@ -71,7 +71,8 @@ pub(super) fn recover(disk: &SegmentDir, mode: RecoveryMode) -> io::Result<Optio
     let head = LogHead::read(disk)?;
     let run = newest_run(&disk.segments()?);
     let Some(start) = run.first().copied() else {
-        return head.map_or(Ok(()), |head| head.check(&run, 0)).map(|()| None);
+        check_head(head, &run, 0)?;
+        return Ok(None);
     };
 
     let mut log = LogRecoveryState {
@@ -99,26 +100,41 @@ fn parse_all(
     mut take: impl FnMut(ParsedSegment),
 ) -> io::Result<()> {
     std::thread::scope(|scope| {
-        let start = |first: usize| {
-            let (sender, parsed) = mpsc::sync_channel(0);
-            let mut numbers = run.iter().copied().skip(first).step_by(readers);
-            // The reader thread stops early if the receiver of the parsed segments is dropped.
-            let read = move || numbers.try_for_each(|number| sender.send(parse_segment(disk, number)));
-            std::thread::Builder::new().spawn_scoped(scope, read).map(|_| parsed)
-        };
-        let readers = (0..readers).map(start).collect::<io::Result<Vec<_>>>()?;
-        run.iter().zip(readers.iter().cycle()).try_for_each(|(_, reader)| {
-            let parsed = reader.recv().map_err(|_| io::Error::other("segment reader thread panicked"))?;
-            parsed.map(&mut take)
-        })
+        // Reader `i` parses every `readers`th segment from the `i`th, and waits until each one is taken.
+        let mut receivers = Vec::new();
+        for first in 0..readers {
+            let (sender, receiver) = mpsc::sync_channel(0);
+            std::thread::Builder::new().spawn_scoped(scope, move || {
+                for segment in run.iter().skip(first).step_by(readers) {
+                    // The receiver is dropped once another segment has failed.
+                    if sender.send(parse_segment(disk, *segment)).is_err() {
+                        return;
+                    }
+                }
+            })?;
+            receivers.push(receiver);
+        }
+
+        for receiver in receivers.iter().cycle().take(run.len()) {
+            let parsed = receiver.recv().map_err(|_| io::Error::other("segment reader thread panicked"))?;
+            take(parsed?);
+        }
+        Ok(())
     })
+}
+
+/// Fails if there is a head file, and the log, whose last frame is `last`, ends before the frame that it records.
+fn check_head(head: Option<LogHead>, run: &[u32], last: u64) -> io::Result<()> {
+    match head {
+        Some(head) => head.check(run, last),
+        None => Ok(()),
+    }
 }
 
 /// Returns the newest run of consecutively numbered segments. Segments before a gap in the numbers are left
 /// over from an interrupted removal.
 fn newest_run(segments: &[u32]) -> Vec<u32> {
-    let gap = segments.windows(2).rposition(|pair| matches!(pair, [a, b] if b - a > 1));
-    segments.get(gap.map_or(0, |at| at + 1)..).unwrap_or_default().to_vec()
+    segments.chunk_by(|a, b| b - a == 1).next_back().unwrap_or_default().to_vec()
 }
 
 fn parse_segment(disk: &SegmentDir, segment: u32) -> io::Result<ParsedSegment> {
@@ -133,10 +149,14 @@ fn parse_segment(disk: &SegmentDir, segment: u32) -> io::Result<ParsedSegment> {
         entries: Vec::new(),
         copier: HeapPreallocatingCopier::default(),
     };
+
     let mut at = FIRST_FRAME_OFFSET;
     while let Some(head) = window.frame_header(at)? {
-        let follows = parsed.last.is_none_or(|last| last.sequence + 1 == head.mark.sequence);
-        let Some(payload) = window.payload(at, &head)?.filter(|_| follows) else { break };
+        let Some(payload) = window.payload(at, &head)? else { break };
+        if parsed.last.is_some_and(|last| head.mark.sequence != last.sequence + 1) {
+            break;
+        }
+
         parsed.add_entries(payload, at + FRAME_HEADER_LEN)?;
         parsed.first.get_or_insert(head.mark.sequence);
         parsed.last = Some(head.mark);
@@ -184,27 +204,37 @@ impl LogRecoveryState {
     fn next_sequence(&self) -> Option<u64> {
         match self.last {
             Some((_, mark)) => Some(mark.sequence + 1),
-            None => (self.start == 1).then_some(1),
+            None if self.start == 1 => Some(1),
+            None => None,
         }
     }
 
     /// Replays a segment if its first frame has the next expected sequence number.
     fn add(&mut self, parsed: ParsedSegment) {
         let is_consecutive = self.next_sequence().is_none_or(|expected| parsed.first == Some(expected));
-        let Some(mark) = parsed.last.filter(|_| is_consecutive) else {
-            self.extents
-                .insert(parsed.segment, SegmentExtent { end: FIRST_FRAME_OFFSET as u32, ..parsed.extent });
-            return;
+        let mark = match parsed.last {
+            Some(mark) if is_consecutive => mark,
+            // The segment counts as empty. `check_tail` decides whether its frames are a sign of corruption.
+            _ => {
+                let empty = SegmentExtent { end: FIRST_FRAME_OFFSET as u32, ..parsed.extent };
+                self.extents.insert(parsed.segment, empty);
+                return;
+            }
         };
         self.last = Some((parsed.segment, mark));
         self.extents.insert(parsed.segment, parsed.extent);
+        if self.mode == RecoveryMode::Verify {
+            return;
+        }
+
         let mut keys = parsed.keys.as_slice();
-        for (length, value) in parsed.entries.into_iter().filter(|_| self.mode != RecoveryMode::Verify) {
-            let Some((key, rest)) = keys.split_at_checked(length as usize) else { return };
-            keys = rest;
-            let old = self.index.set(key, value.as_ref().map(|(location, _)| *location));
-            // Drop the overwritten value from the recovery cache immediately, to free its memory.
-            old.and_then(|old| self.value_cache.take(old));
+        for (length, value) in parsed.entries {
+            let Some(key) = keys.split_off(..length as usize) else { return };
+            let location = value.as_ref().map(|(location, _)| *location);
+            if let Some(old) = self.index.set(key, location) {
+                // Drop the overwritten value from the recovery cache immediately, to free its memory.
+                self.value_cache.take(old);
+            }
             if let Some((location, value)) = value {
                 self.value_cache.push(location, value);
             }
@@ -217,12 +247,15 @@ impl LogRecoveryState {
             Some(last) => last,
             None if self.start == 1 => (1, FrameMeta { sequence: 0, synced: 0, oldest: 1 }),
             None => {
-                head.map_or(Ok(()), |head| head.check(run, 0))?;
+                check_head(head, run, 0)?;
                 return Err(corrupt(format!("frames of {:08x}.log are missing", self.start)));
             }
         };
+
         let first = self.extents.iter().find(|(_, extent)| extent.end > FIRST_FRAME_OFFSET as u32);
-        if let Some((first, _)) = first.filter(|(first, _)| **first > mark.oldest) {
+        if let Some((&first, _)) = first
+            && first > mark.oldest
+        {
             let missing = mark.oldest;
             return Err(corrupt(format!(
                 "the log starts in {first:08x}.log, and {missing:08x}.log is missing"
@@ -230,7 +263,7 @@ impl LogRecoveryState {
         }
 
         // A corrupt frame also makes the log end early, and `check_tail` names that cause more precisely.
-        let reaches_head = head.map_or(Ok(()), |head| head.check(run, mark.sequence));
+        let reaches_head = check_head(head, run, mark.sequence);
         let repairs = self.mode == RecoveryMode::Open && reaches_head.is_ok();
         for segment in run.iter().copied().filter(|segment| *segment >= current) {
             let from = self.extents.get(&segment).map_or(FIRST_FRAME_OFFSET, |extent| extent.end as usize);
@@ -238,8 +271,10 @@ impl LogRecoveryState {
         }
         reaches_head?;
 
-        for segment in disk.segments()?.into_iter().filter(|n| repairs && (*n < mark.oldest || *n > current))
-        {
+        for segment in disk.segments()? {
+            if !repairs || (mark.oldest..=current).contains(&segment) {
+                continue;
+            }
             // A file without a segment's header is another program's.
             if disk.open(segment).is_ok() {
                 disk.remove(segment)?;
@@ -247,6 +282,7 @@ impl LogRecoveryState {
             self.extents.remove(&segment);
         }
         disk.sync_dir()?;
+
         self.value_cache.remove_taken();
         let index = self.index.finish();
         Ok(RecoveredLog { index, value_cache: self.value_cache, extents: self.extents, mark })
@@ -260,17 +296,18 @@ fn check_tail(disk: &SegmentDir, segment: u32, from: usize, next: u64, wipe: boo
     let mut window = SegmentReader::open(disk, segment)?;
     let mut at = from;
     while let Some(found) = find_frame_candidate(&mut window, at, next)? {
-        let head = window
-            .frame_header(found)?
-            .filter(|head| (next..next + MAX_SEQUENCE_GAP).contains(&head.mark.sequence));
-        let Some(head) = head else {
-            at = found + ALIGN;
-            continue;
+        let expected = next..next + MAX_SEQUENCE_GAP;
+        let head = match window.frame_header(found)? {
+            Some(head) if expected.contains(&head.mark.sequence) && window.verify_frame(found, &head)? => {
+                head
+            }
+            // The candidate was data that happens to look like a sequence number.
+            _ => {
+                at = found + ALIGN;
+                continue;
+            }
         };
-        if !window.verify_frame(found, &head)? {
-            at = found + ALIGN;
-            continue;
-        }
+
         if head.mark.synced >= next {
             let sequence = head.mark.sequence;
             let synced = head.mark.synced;

@@ -132,9 +132,7 @@ impl DiskReserve {
         }
 
         if self.bytes() + spare_size <= self.target {
-            let spare = self.next_number();
-            disk.allocate_spare(spare, self.spare_size).inspect_err(|_| drop(disk.remove_spare(spare)))?;
-            self.spares.insert(spare, self.spare_size);
+            self.allocate(disk, self.spare_size)?;
             self.commits_until_check = 0;
         } else if let Some((spare, size)) = self.largest()
             && self.bytes() - u64::from(size) >= self.target
@@ -209,9 +207,17 @@ impl DiskReserve {
         // A journaling file system reuses the blocks only after a sync.
         disk.sync_dir()?;
 
+        self.allocate(disk, u32::try_from(freed).unwrap_or(size))
+    }
+
+    /// Adds a spare file.
+    fn allocate(&mut self, disk: &SegmentDir, size: u32) -> io::Result<()> {
         let spare = self.next_number();
-        let size = u32::try_from(freed).unwrap_or(size);
-        disk.allocate_spare(spare, size).inspect_err(|_| drop(disk.remove_spare(spare)))?;
+        if let Err(error) = disk.allocate_spare(spare, size) {
+            // Free what was allocated. If that fails too, the next start removes the short file.
+            let _ = disk.remove_spare(spare);
+            return Err(error);
+        }
         self.spares.insert(spare, size);
         Ok(())
     }

@@ -33,7 +33,10 @@ pub(super) fn scan(
         return scan_with_read_ahead(disk, index, prefix, visit);
     }
     let mut values = ValueReader { disk, windows: Vec::new() };
-    index.with_prefix(prefix).try_for_each(|(key, location)| visit(key, values.get(location)?))
+    for (key, location) in index.with_prefix(prefix) {
+        visit(key, values.get(location)?)?;
+    }
+    Ok(())
 }
 
 /// Visits the entries whose keys start with `prefix`, taking their values from the recovery cache where possible.
@@ -45,13 +48,14 @@ pub(super) fn load(
     visit: &mut LoadCallback<'_>,
 ) -> io::Result<()> {
     let mut values = ValueReader { disk, windows: Vec::new() };
-    index.with_prefix(prefix).try_for_each(|(key, location)| {
+    for (key, location) in index.with_prefix(prefix) {
         let value = match cache.take(location) {
             Some(value) => value,
             None => Bytes::copy_from_slice(values.get(location)?),
         };
-        visit(key, value)
-    })
+        visit(key, value)?;
+    }
+    Ok(())
 }
 
 /// Reads values by location, keeping readers open for the most recently used segments.
@@ -91,11 +95,12 @@ fn scan_with_read_ahead(
     visit: &mut ScanCallback<'_>,
 ) -> io::Result<()> {
     std::thread::scope(|scope| {
-        let (sender, chunks) = mpsc::sync_channel(1);
+        let (sender, chunks) = mpsc::sync_channel::<io::Result<ReadAheadChunk<'_>>>(1);
         let (recycle, recycled) = mpsc::channel();
-        let read = move || read_ahead(disk, index, prefix, &sender, &recycled);
-        std::thread::Builder::new().spawn_scoped(scope, read)?;
-        chunks.iter().try_for_each(|chunk: io::Result<ReadAheadChunk<'_>>| {
+        std::thread::Builder::new()
+            .spawn_scoped(scope, move || read_ahead(disk, index, prefix, &sender, &recycled))?;
+
+        for chunk in chunks {
             let mut chunk = chunk?;
             for (key, range) in chunk.entries.drain(..) {
                 visit(key, chunk.bytes.get(range).unwrap_or_default())?;
@@ -103,8 +108,8 @@ fn scan_with_read_ahead(
             chunk.bytes.clear();
             // Ignore a failure to return the chunk for reuse: the read-ahead thread may have exited.
             let _ = recycle.send(chunk);
-            Ok(())
-        })
+        }
+        Ok(())
     })
 }
 

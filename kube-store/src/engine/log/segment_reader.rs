@@ -47,16 +47,20 @@ impl SegmentReader {
 
     /// Moves the buffer to cover `len` bytes at `offset`, reusing the bytes that are already buffered.
     fn slide(&mut self, offset: usize, len: usize) -> io::Result<()> {
-        let past = offset.checked_sub(self.start).filter(|past| *past <= self.buffer.len());
-        let buffered = past.map_or(0, |past| {
-            self.buffer.copy_within(past.., 0);
-            len.min(self.buffer.len() - past)
-        });
+        let mut buffered = 0;
+        if let Some(skipped) = offset.checked_sub(self.start)
+            && skipped <= self.buffer.len()
+        {
+            self.buffer.copy_within(skipped.., 0);
+            buffered = len.min(self.buffer.len() - skipped);
+        }
+
         self.start = offset;
         self.buffer.truncate(len);
         // Release the memory after reading an unusually large value.
         self.buffer.shrink_to(len.max(READ_CHUNK_BYTES));
         self.buffer.resize(len, 0);
+
         let missing = self.buffer.get_mut(buffered..).unwrap_or_default();
         let read = self.file.read_exact_at(missing, (offset + buffered) as u64);
         if read.is_err() {
@@ -88,7 +92,7 @@ impl SegmentReader {
         let bytes = self.bytes(offset, FRAME_HEADER_LEN)?.and_then(|bytes| bytes.first_chunk());
         let Some(head) = bytes.and_then(|bytes| FrameHeader::read(segment, bytes)) else { return Ok(None) };
         let fits = offset + frame::padded_len(head.length) <= self.capacity as usize;
-        Ok(fits.then_some(head))
+        Ok(if fits { Some(head) } else { None })
     }
 
     /// Whether the frame at `offset` matches its checksum. Reads in chunks, so memory use does not depend on
@@ -113,6 +117,6 @@ impl SegmentReader {
         let mut sum = head.header_hasher(self.segment);
         let Some(payload) = self.bytes(offset + FRAME_HEADER_LEN, head.length)? else { return Ok(None) };
         sum.update(payload);
-        Ok(head.matches_checksum(sum).then_some(payload))
+        Ok(if head.matches_checksum(sum) { Some(payload) } else { None })
     }
 }

@@ -8,17 +8,25 @@ use super::index::ValueLocation;
 /// garbage in the log does not add to memory use.
 #[derive(Debug, Default)]
 pub(super) struct RecoveredValueCache {
-    values: Vec<(u32, u32, Bytes)>,
+    values: Vec<CachedValue>,
     /// The index after the last value taken, which is most likely to be taken next.
     next: usize,
     remaining: usize,
+}
+
+#[derive(Debug)]
+struct CachedValue {
+    /// The segment and the offset in it.
+    position: (u32, u32),
+    /// Empty once it has been taken.
+    value: Bytes,
 }
 
 impl RecoveredValueCache {
     /// Appends a value, whose location must come after all earlier ones.
     pub(super) fn push(&mut self, location: ValueLocation, value: Bytes) {
         if !value.is_empty() {
-            self.values.push((location.segment, location.offset, value));
+            self.values.push(CachedValue { position: (location.segment, location.offset), value });
             self.remaining += 1;
         }
     }
@@ -28,22 +36,25 @@ impl RecoveredValueCache {
         if location.length == 0 {
             return Some(Bytes::new());
         }
-        let target = (location.segment, location.offset);
-        let is_next = self.values.get(self.next).is_some_and(|(segment, at, _)| (*segment, *at) == target);
-        let at = match is_next {
-            true => self.next,
-            false => self.values.binary_search_by_key(&target, |(segment, at, _)| (*segment, *at)).ok()?,
+
+        let position = (location.segment, location.offset);
+        let index = match self.values.get(self.next) {
+            Some(next) if next.position == position => self.next,
+            _ => self.values.binary_search_by_key(&position, |cached| cached.position).ok()?,
         };
-        self.next = at + 1;
-        let value = self.values.get_mut(at).map(|(_, _, value)| std::mem::take(value));
-        let value = value.filter(|value| !value.is_empty())?;
+        self.next = index + 1;
+
+        let value = std::mem::take(&mut self.values.get_mut(index)?.value);
+        if value.is_empty() {
+            return None;
+        }
         self.remaining -= 1;
         Some(value)
     }
 
     /// Removes the slots of the values that were taken, so that taking the others in order needs no search.
     pub(super) fn remove_taken(&mut self) {
-        self.values.retain(|(.., value)| !value.is_empty());
+        self.values.retain(|cached| !cached.value.is_empty());
         self.next = 0;
     }
 

@@ -16,9 +16,10 @@ const PREFIX: &str = LogEngine::SPARE_FILE_PREFIX;
 
 /// Whether this process may use the blocks that a file system keeps for root. The root of a user namespace may not.
 static IS_HOST_ROOT: LazyLock<bool> = LazyLock::new(|| {
-    let is_identity = |map: String| map.split_whitespace().eq(["0", "0", "4294967295"]);
+    // Only the initial user namespace maps all IDs to themselves.
     rustix::process::geteuid().is_root()
-        && std::fs::read_to_string("/proc/self/uid_map").is_ok_and(is_identity)
+        && std::fs::read_to_string("/proc/self/uid_map")
+            .is_ok_and(|map| map.split_whitespace().eq(["0", "0", "4294967295"]))
 });
 
 /// The size of a file system and its available space, in bytes.
