@@ -64,16 +64,35 @@ pub(crate) fn check_container(
     security: &ContainerSecurity,
     supported: &RuntimeCapabilities,
 ) -> Result<()> {
-    if security.seccomp != SecurityProfile::Unconfined && !security.privileged && !supported.seccomp {
-        return Err(Error::Invalid("the runtime does not support seccomp profiles".to_owned()));
-    }
-    if apparmor::is_requested(pod, &container.spec) && !supported.apparmor {
-        return Err(Error::Invalid("the runtime does not support AppArmor profiles".to_owned()));
+    check_seccomp(security, supported)?;
+    if apparmor::is_requested(pod, &container.spec) {
+        require_apparmor(supported)?;
     }
     if let Some(rejection) = groups_policy_rejection(pod, supported) {
         return Err(Error::Invalid(rejection.message));
     }
     Ok(())
+}
+
+/// Checks that the runtime can apply a container's seccomp profile. A privileged container needs no support.
+pub(crate) fn check_seccomp(security: &ContainerSecurity, supported: &RuntimeCapabilities) -> Result<()> {
+    if security.seccomp != SecurityProfile::Unconfined && !security.privileged && !supported.seccomp {
+        return Err(unsupported_feature("seccomp profiles"));
+    }
+    Ok(())
+}
+
+/// Fails unless the runtime supports AppArmor.
+pub(crate) fn require_apparmor(supported: &RuntimeCapabilities) -> Result<()> {
+    if !supported.apparmor {
+        return Err(unsupported_feature("AppArmor profiles"));
+    }
+    Ok(())
+}
+
+/// Builds the error for a requested feature that the runtime lacks.
+pub(crate) fn unsupported_feature(feature: &str) -> Error {
+    Error::Invalid(format!("the runtime does not support {feature}"))
 }
 
 /// Checks that the runtime enforces a container's user, privilege restrictions and resource limits.
@@ -142,7 +161,7 @@ pub(crate) fn check_selinux(
 ) -> Result<()> {
     let is_requested = security.selinux.as_ref().is_some_and(|label| *label != SeLinuxLabel::default());
     if is_requested && !supported.selinux && enabled() {
-        return Err(Error::Invalid("the runtime does not support SELinux labels".to_owned()));
+        return Err(unsupported_feature("SELinux labels"));
     }
     Ok(())
 }

@@ -65,11 +65,16 @@ impl NetworkPlugin for ChainedNetwork {
 
     async fn ready(&self) -> Result<NetworkReady> {
         let own = self.server.network().ready().await?;
-        if own.ready { self.plugins.ready().await } else { Ok(own) }
+        if !own.ready {
+            return Ok(own);
+        }
+        self.plugins.ready().await
     }
 
     async fn gc(&self, valid: &[SandboxId]) -> Result<()> {
-        let chained = self.plugins.gc(valid).await;
-        self.server.network().gc(valid).await.and(chained)
+        // The network is collected even if the plugins fail, because it ignores their `GC`.
+        let plugins_result = self.plugins.gc(valid).await;
+        self.server.network().gc(valid).await?;
+        plugins_result
     }
 }

@@ -14,6 +14,8 @@ pub(super) const PROTOCOLS: [(Protocol, &str); 3] =
 const VALID_RATES: std::ops::RangeInclusive<u64> = 1_000..=1_000_000_000_000_000;
 /// The minimum burst, in bits: large enough for one 64 KiB offloaded packet.
 const MIN_BURST: u64 = 8 << 16;
+/// The maximum burst, in bits.
+const MAX_BURST: u64 = i32::MAX as u64;
 
 /// Returns a sandbox's attachment with only its identifying fields: container ID, network namespace and interface.
 pub(super) fn attachment_id(pod: &PodNetwork) -> Attachment {
@@ -35,90 +37,108 @@ pub(super) fn attachment(pod: &PodNetwork, ranges: &[IpNet], network: &NetworkLi
         ("ipRanges", ranges.iter().map(|range| json!([{"subnet": range.trunc()}])).collect()),
         ("io.kubernetes.cri.pod-annotations", json!(pod.annotations)),
     ];
-    let is_supported = |(name, value): &(&str, Value)| {
-        network.has_capability(name) && *value != json!([]) && *value != json!({})
-    };
+
+    let capability_args = capabilities
+        .into_iter()
+        .filter(|(name, value)| network.has_capability(name) && *value != json!([]) && *value != json!({}))
+        .map(|(name, value)| (name.to_owned(), value))
+        .collect();
     Ok(Attachment {
         args: args.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
-        capability_args: capabilities
-            .into_iter()
-            .filter(is_supported)
-            .map(|(name, value)| (name.to_owned(), value))
-            .collect(),
+        capability_args,
         ..attachment_id(pod)
     })
 }
 
 fn port_mapping(port: &PortMapping) -> Value {
     let protocol = PROTOCOLS.iter().find(|(protocol, _)| *protocol == port.protocol).map(|(_, name)| name);
-    let host_ip = port.host_ip.map(|ip| ip.to_string()).unwrap_or_default();
-    json!({"hostPort": port.host_port, "containerPort": port.container_port, "protocol": protocol, "hostIP": host_ip})
+    json!({
+        "hostPort": port.host_port,
+        "containerPort": port.container_port,
+        "protocol": protocol,
+        "hostIP": port.host_ip.map_or_default(|ip| ip.to_string()),
+    })
 }
 
 /// Builds the `bandwidth` capability. The burst is one second of traffic, because containerd's fixed 512 MiB
 /// leaves most transfers unlimited.
 fn bandwidth(pod: &PodNetwork) -> Result<Map<String, Value>> {
     let mut limits = Map::new();
-    for (direction, given) in [("ingress", pod.bandwidth.ingress), ("egress", pod.bandwidth.egress)] {
-        let key = format!("kubernetes.io/{direction}-bandwidth");
-        let annotated = pod.annotations.get(&key).map(|text| parse_rate(&key, text));
-        if let Some(rate) = given.map(Ok).or(annotated).transpose()? {
-            limits.insert(format!("{direction}Rate"), rate.into());
-            limits.insert(
-                format!("{direction}Burst"),
-                rate.clamp(MIN_BURST, i32::MAX.unsigned_abs().into()).into(),
-            );
-        }
+    if let Some(rate) = rate_limit(pod, pod.bandwidth.ingress, "kubernetes.io/ingress-bandwidth")? {
+        limits.insert("ingressRate".to_owned(), rate.into());
+        limits.insert("ingressBurst".to_owned(), rate.clamp(MIN_BURST, MAX_BURST).into());
+    }
+    if let Some(rate) = rate_limit(pod, pod.bandwidth.egress, "kubernetes.io/egress-bandwidth")? {
+        limits.insert("egressRate".to_owned(), rate.into());
+        limits.insert("egressBurst".to_owned(), rate.clamp(MIN_BURST, MAX_BURST).into());
     }
     Ok(limits)
 }
 
-fn parse_rate(key: &str, text: &str) -> Result<u64> {
-    let rate = text.parse::<Quantity>().ok().and_then(|quantity| u64::try_from(quantity.value()).ok());
-    rate.filter(|rate| VALID_RATES.contains(rate)).ok_or_else(|| {
-        Error::Invalid(format!("annotation {key}: {text:?} is not a quantity between 1k and 1P"))
-    })
+/// Returns the `explicit` rate if there is one, and otherwise the rate in the pod's `annotation`.
+fn rate_limit(pod: &PodNetwork, explicit: Option<u64>, annotation: &str) -> Result<Option<u64>> {
+    if explicit.is_some() {
+        return Ok(explicit);
+    }
+    let Some(text) = pod.annotations.get(annotation) else { return Ok(None) };
+
+    if let Ok(quantity) = text.parse::<Quantity>()
+        && let Ok(rate) = u64::try_from(quantity.value())
+        && VALID_RATES.contains(&rate)
+    {
+        return Ok(Some(rate));
+    }
+    Err(Error::Invalid(format!("annotation {annotation}: {text:?} is not a quantity between 1k and 1P")))
 }
 
 /// Converts an `ADD` result to the pod's network status. Takes the first IP of each family on the pod's
 /// interface, in the family order of the node's pod CIDRs, or else IPv4 first.
 pub(super) fn network_status(result: &AddResult, interface: &str, ranges: &[IpNet]) -> Result<NetworkStatus> {
-    let is_pod_interface = |link: &cni_client::Interface| link.name == interface && !link.sandbox.is_empty();
-    let is_on_interface = |ip: &&Address| {
-        ip.interface.and_then(|index| result.interfaces.get(index)).is_none_or(|link| link.name == interface)
+    let ipv4 = addresses_on(result, interface).find(|ip| ip.address.addr().is_ipv4());
+    let ipv6 = addresses_on(result, interface).find(|ip| ip.address.addr().is_ipv6());
+    let is_ipv6_primary = ranges.first().is_some_and(|range| range.addr().is_ipv6());
+    let by_family = if is_ipv6_primary { [ipv6, ipv4] } else { [ipv4, ipv6] };
+    let ips: Vec<&Address> = by_family.into_iter().flatten().collect();
+    let Some(primary) = ips.first() else {
+        return Err(Error::Failed(format!("the CNI result has no IP address for {interface}")));
     };
-    let ipv6_first = ranges.first().is_some_and(|range| range.addr().is_ipv6());
-    let first =
-        |ipv6| result.ips.iter().filter(is_on_interface).find(|ip| ip.address.addr().is_ipv6() == ipv6);
-    let ips: Vec<&Address> = [ipv6_first, !ipv6_first].into_iter().filter_map(first).collect();
-    let primary = ips
-        .first()
-        .ok_or_else(|| Error::Failed(format!("the CNI result has no IP address for {interface}")))?;
+
+    let pod_end = result.interfaces.iter().find(|link| is_pod_interface(link, interface));
     // Take the last interface before the pod's, since a bridge is listed before the host end of the veth pair.
-    let host_end = result.interfaces.iter().take_while(|link| !is_pod_interface(link)).last();
+    let preceding = result.interfaces.iter().take_while(|link| !is_pod_interface(link, interface)).last();
+    let host_end = preceding.filter(|link| link.sandbox.is_empty());
+
     Ok(NetworkStatus {
         ips: ips.iter().map(|ip| ip.address).collect(),
         gateway: primary.gateway,
-        mac: result
-            .interfaces
-            .iter()
-            .find(|link| is_pod_interface(link))
-            .map(|link| link.mac.clone())
-            .unwrap_or_default(),
-        host_interface: host_end
-            .filter(|link| link.sandbox.is_empty())
-            .map(|link| link.name.clone())
-            .unwrap_or_default(),
+        mac: pod_end.map_or_default(|link| link.mac.clone()),
+        host_interface: host_end.map_or_default(|link| link.name.clone()),
     })
 }
 
+/// Returns the addresses that are on `interface`, or for which the result names no interface.
+fn addresses_on<'a>(result: &'a AddResult, interface: &str) -> impl Iterator<Item = &'a Address> {
+    result.ips.iter().filter(move |ip| {
+        let link = ip.interface.and_then(|index| result.interfaces.get(index));
+        link.is_none_or(|link| link.name == interface)
+    })
+}
+
+fn is_pod_interface(link: &cni_client::Interface, name: &str) -> bool {
+    link.name == name && !link.sandbox.is_empty()
+}
+
+/// Converts a CNI error to the kubelet's error type.
 pub(super) fn error(error: cni_client::Error) -> Error {
     Error::Failed(describe(&error))
 }
 
 /// Formats a CNI error together with its cause.
 pub(super) fn describe(error: &cni_client::Error) -> String {
-    std::error::Error::source(error).map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
+    match std::error::Error::source(error) {
+        Some(cause) => format!("{error}: {cause}"),
+        None => error.to_string(),
+    }
 }
 
 #[cfg(test)]

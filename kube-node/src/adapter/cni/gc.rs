@@ -25,53 +25,74 @@ pub(super) async fn run(network: Arc<CniNetworkState>) {
 
 impl CniNetworkState {
     async fn check_all(&self) {
-        for CachedAttachment { network, attachment, .. } in self.client.cached().await.unwrap_or_default() {
-            let _sandbox_guard = self.lock_sandbox(&attachment.container_id).await;
+        // An unreadable cache is reported by the garbage collection that follows.
+        let attachments = self.client.cached().await.unwrap_or_default();
+
+        for CachedAttachment { network, attachment, .. } in attachments {
+            let _sandbox_guard = self.sandbox_locks.lock(&attachment.container_id).await;
             match self.client.check(&network, &attachment).await {
                 Ok(()) | Err(cni_client::Error::NotAttached { .. }) => {}
+                // The sandbox is gone, so garbage collection removes the attachment.
                 Err(_) if !is_namespace(&attachment.netns) => {}
-                Err(error) => tracing::warn!(sandbox = attachment.container_id, %error, "CNI CHECK failed"),
+                Err(error) => {
+                    let sandbox = &attachment.container_id;
+                    tracing::warn!(sandbox, %error, "CNI CHECK failed; the pod keeps running");
+                }
             }
         }
     }
 
     /// Runs `DEL` for the stale attachments and then `GC`. Returns the first error.
     pub(super) async fn collect_garbage(&self, is_stale: impl Fn(&CachedAttachment) -> bool) -> Result<()> {
-        let mut collected = Ok(());
-        let mut unfinished = 0;
-        for cached in
-            self.client.cached().await.map_err(convert::error)?.into_iter().filter(|cached| is_stale(cached))
-        {
-            let _sandbox_guard = self.lock_sandbox(&cached.attachment.container_id).await;
-            if !self.client.cached_for(&cached.attachment).await.map_err(convert::error)?.contains(&cached) {
+        let attachments = self.client.cached().await.map_err(convert::error)?;
+        let mut result = Ok(());
+        let mut failed_adds = 0;
+
+        for cached in attachments {
+            if !is_stale(&cached) {
                 continue;
             }
+
+            // The sandbox may have been removed or attached again before the lock was acquired.
+            let _sandbox_guard = self.sandbox_locks.lock(&cached.attachment.container_id).await;
+            let current = self.client.cached_for(&cached.attachment).await.map_err(convert::error)?;
+            if !current.contains(&cached) {
+                continue;
+            }
+
             let deleted = self.del(&cached, &cached.attachment.netns).await;
             if deleted.is_err() && cached.result.is_none() {
-                unfinished += 1;
-                if unfinished > MAX_FAILED_ADDS {
+                failed_adds += 1;
+                if failed_adds > MAX_FAILED_ADDS {
+                    let sandbox = &cached.attachment.container_id;
+                    tracing::debug!(sandbox, "too many failed CNI ADDs remain, giving up on the DEL of one");
                     self.client.forget(&cached).await.map_err(convert::error)?;
                 }
             }
-            collected = collected.and(deleted);
+            result = result.and(deleted);
         }
-        collected.and(self.send_gc(is_stale).await)
+
+        let gc_result = self.send_gc(is_stale).await;
+        result.and(gc_result)
     }
 
     async fn send_gc(&self, is_stale: impl Fn(&CachedAttachment) -> bool) -> Result<()> {
+        // Without a usable configuration there is no plugin to call. `ready` reports the reason.
+        let Ok(network) = self.current_network() else { return Ok(()) };
+
         // Skip CNI `GC` while an `ADD` or `DEL` holds the lock: waiting for exclusive access would block
         // every pod behind one whose plugin hangs.
-        let (Ok(network), Ok(_exclusive)) = (self.current_network(), self.operations.try_write()) else {
+        let Ok(_exclusive) = self.operations.try_write() else {
+            tracing::debug!("skipping CNI GC, because an ADD or DEL is in progress");
             return Ok(());
         };
-        let valid = self
-            .client
-            .cached()
-            .await
-            .map_err(convert::error)?
+
+        let attachments = self.client.cached().await.map_err(convert::error)?;
+        let valid: Vec<_> = attachments
             .into_iter()
-            .filter(|cached| !is_stale(cached));
-        let valid: Vec<_> = valid.map(|cached| cached.attachment).collect();
+            .filter(|cached| !is_stale(cached))
+            .map(|cached| cached.attachment)
+            .collect();
         self.client.gc_plugins(&network, &valid).await.map_err(convert::error)
     }
 }

@@ -24,7 +24,11 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 /// sandboxes by itself, set `"delWithoutServer": true` in the plugin's object to make such a `DEL` succeed.
 #[must_use]
 pub fn conflist(name: &str, socket: &Path) -> Value {
-    let plugin = json!({"type": name, "socket": socket.to_string_lossy(), "capabilities": {"portMappings": true, "bandwidth": true}});
+    let plugin = json!({
+        "type": name,
+        "socket": socket.to_string_lossy(),
+        "capabilities": {"portMappings": true, "bandwidth": true},
+    });
     // Set `cniVersion` to 0.4.0, since a runtime that does not read `cniVersions` may not support CNI 1.0.0 either.
     json!({"cniVersion": "0.4.0", "cniVersions": SUPPORTED_VERSIONS, "name": name, "plugins": [plugin]})
 }
@@ -39,43 +43,60 @@ pub fn run_plugin(
 ) -> ExitCode {
     let env = env.into_iter().filter(|(name, _)| name.starts_with("CNI_")).collect();
     let mut request = CniRequest { env, ..CniRequest::default() };
-    let (printed, exit) = match handle_invocation(&mut request, stdin) {
+
+    let (output, exit_code) = match handle_invocation(&mut request, stdin) {
         Ok(Value::Null) => return ExitCode::SUCCESS,
         Ok(result) => (result, ExitCode::SUCCESS),
         Err(CniError { code, msg }) => {
             (json!({"cniVersion": request.version(), "code": code, "msg": msg}), ExitCode::FAILURE)
         }
     };
-    writeln!(stdout, "{printed}").map_or(ExitCode::FAILURE, |()| exit)
+    match writeln!(stdout, "{output}") {
+        Ok(()) => exit_code,
+        Err(_) => ExitCode::FAILURE,
+    }
 }
 
+/// Completes `request` with the configuration from `stdin`, and forwards it to the server.
 fn handle_invocation(request: &mut CniRequest, stdin: impl Read) -> CniResponse {
     let command = request.variable("CNI_COMMAND")?.to_owned();
     if command == "VERSION" {
         return Ok(json!({"cniVersion": "1.1.0", "supportedVersions": SUPPORTED_VERSIONS}));
     }
-    let config = serde_json::from_reader(io::BufReader::new(stdin.take(MAX_MESSAGE_BYTES)));
-    request.config = config
+
+    request.config = serde_json::from_reader(io::BufReader::new(stdin.take(MAX_MESSAGE_BYTES)))
         .map_err(|error| CniError::new(code::UNDECODABLE, format!("invalid configuration: {error}")))?;
-    if !SUPPORTED_VERSIONS.contains(&request.version()) {
-        return Err(CniError::new(
-            code::VERSION,
-            format!("incompatible CNI version {:?}", request.version()),
-        ));
+    let version = request.version();
+    if !SUPPORTED_VERSIONS.contains(&version) {
+        return Err(CniError::new(code::VERSION, format!("incompatible CNI version {version:?}")));
     }
+
+    // The file stays open until the response arrives, because the server reaches the namespace through it. If
+    // it cannot be opened, the server falls back to the path.
     let netns = request.variable("CNI_NETNS").ok().and_then(|path| File::open(path).ok());
     request.netns_fd = netns.as_ref().map(AsRawFd::as_raw_fd);
-    let socket = request.config["socket"]
-        .as_str()
-        .ok_or_else(|| CniError::new(code::CONFIGURATION, "\"socket\" is missing"))?;
-    let code = if command == "STATUS" { code::UNAVAILABLE } else { code::TRY_AGAIN };
-    let server_down =
-        |error| CniError::new(code, format!("the node's network does not answer at {socket}: {error}"));
-    match ShortSocketPath::new(Path::new(socket)).and_then(|short| UnixStream::connect(short.as_path())) {
-        Ok(server) => send_request(&server, request).map_err(server_down)?,
+
+    let Some(socket) = request.config["socket"].as_str() else {
+        return Err(CniError::new(code::CONFIGURATION, "\"socket\" is missing"));
+    };
+    match connect(Path::new(socket)) {
+        Ok(server) => {
+            send_request(&server, request).map_err(|error| server_down(&command, socket, &error))?
+        }
         Err(_) if command == "DEL" && request.config["delWithoutServer"] == true => Ok(Value::Null),
-        Err(error) => Err(server_down(error)),
+        Err(error) => Err(server_down(&command, socket, &error)),
     }
+}
+
+fn connect(socket: &Path) -> io::Result<UnixStream> {
+    let short_path = ShortSocketPath::new(socket)?;
+    UnixStream::connect(short_path.as_path())
+}
+
+/// Builds the error for a server that cannot be reached.
+fn server_down(command: &str, socket: &str, error: &io::Error) -> CniError {
+    let code = if command == "STATUS" { code::UNAVAILABLE } else { code::TRY_AGAIN };
+    CniError::new(code, format!("the node's network does not answer at {socket}: {error}"))
 }
 
 fn send_request(mut server: &UnixStream, request: &CniRequest) -> io::Result<CniResponse> {

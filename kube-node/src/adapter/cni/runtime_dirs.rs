@@ -25,28 +25,40 @@ impl RuntimeDirs {
     /// # Errors
     /// Returns [`Error::Unavailable`] if the runtime does not respond.
     pub async fn query(socket: &Path) -> Result<Self> {
-        let unavailable = |error: cri_client::Error| Error::Unavailable {
-            what: "container runtime",
-            reason: error.to_string(),
-        };
         let client =
             cri_client::Client::connect(socket, cri_client::Config::default()).await.map_err(unavailable)?;
         let status = client.status(v1::StatusRequest { verbose: true }).await.map_err(unavailable)?;
         Ok(Self::parse(status.info.get("config").map_or("", String::as_str)))
     }
 
+    /// Parses containerd's configuration. Any other text yields no settings.
     fn parse(config: &str) -> Self {
         let config: Value = serde_json::from_str(config).unwrap_or_default();
         let cni = &config["cni"];
-        let path = |value: &Value| value.as_str().filter(|text| !text.is_empty()).map(PathBuf::from);
+
         // containerd 2.1 and later report a list, `binDirs`, instead of the single `binDir`.
-        let bin_dirs = cni["binDirs"].as_array().into_iter().flatten().chain([&cni["binDir"]]);
+        let mut bin_dirs = Vec::new();
+        if let Some(dirs) = cni["binDirs"].as_array() {
+            bin_dirs.extend(dirs.iter().filter_map(non_empty_path));
+        }
+        if let Some(dir) = non_empty_path(&cni["binDir"]) {
+            bin_dirs.push(dir);
+        }
+
         Self {
-            conf_dir: path(&cni["confDir"]),
-            bin_dirs: bin_dirs.filter_map(path).collect(),
-            has_template: path(&cni["confTemplate"]).is_some(),
+            conf_dir: non_empty_path(&cni["confDir"]),
+            bin_dirs,
+            has_template: non_empty_path(&cni["confTemplate"]).is_some(),
         }
     }
+}
+
+fn non_empty_path(value: &Value) -> Option<PathBuf> {
+    value.as_str().filter(|text| !text.is_empty()).map(PathBuf::from)
+}
+
+fn unavailable(error: cri_client::Error) -> Error {
+    Error::Unavailable { what: "container runtime", reason: error.to_string() }
 }
 
 #[cfg(test)]

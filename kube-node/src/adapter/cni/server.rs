@@ -26,6 +26,8 @@ use crate::{
 const MAX_CONCURRENT_REQUESTS: usize = 128;
 /// Timeout for a plugin to send its request.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// The delay after a failed `accept`, which happens when the process is out of file descriptors.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Serves a [`NetworkPlugin`] to the CNI plugin binaries that a runtime [starts](super::run_plugin). Clones share their state.
 ///
@@ -85,9 +87,16 @@ impl CniServer {
         let mut tasks = JoinSet::new();
         loop {
             match listener.accept().await {
-                Ok((stream, _)) => drop(tasks.spawn(self.clone().serve(stream))),
-                Err(_out_of_descriptors) => tokio::time::sleep(Duration::from_millis(100)).await,
+                Ok((stream, _)) => {
+                    tasks.spawn(self.clone().serve(stream));
+                }
+                Err(error) => {
+                    tracing::debug!(%error, "failed to accept a CNI plugin's connection, retrying");
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+                }
             }
+
+            // Reap the finished tasks. Their errors are dropped, since the plugin reports a broken connection.
             while tasks.try_join_next().is_some() {}
             if tasks.len() >= MAX_CONCURRENT_REQUESTS {
                 tasks.join_next().await;
@@ -99,53 +108,66 @@ impl CniServer {
     /// a `DEL` next.
     async fn serve(self, mut stream: UnixStream) -> io::Result<()> {
         let peer = stream.peer_cred()?;
-        let mut line = Vec::new();
         if peer.uid() != rustix::process::geteuid().as_raw() {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
+
+        let mut line = Vec::new();
         let mut reader = BufReader::new((&mut stream).take(MAX_MESSAGE_BYTES));
         tokio::time::timeout(READ_TIMEOUT, reader.read_until(b'\n', &mut line)).await??;
         let request: CniRequest = serde_json::from_slice(&line)?;
-        let netns = peer
-            .pid()
-            .zip(request.netns_fd)
-            .and_then(|(pid, fd)| File::open(format!("/proc/{pid}/fd/{fd}")).ok());
+
+        // If the plugin's descriptor cannot be opened, the path in `CNI_NETNS` is used instead.
+        let netns = match (peer.pid(), request.netns_fd) {
+            (Some(pid), Some(fd)) => File::open(format!("/proc/{pid}/fd/{fd}")).ok(),
+            _ => None,
+        };
         let response = self.handle(&request, netns.as_ref()).await;
         stream.write_all(&serde_json::to_vec(&response)?).await
     }
 
     async fn handle(&self, request: &CniRequest, netns: Option<&File>) -> CniResponse {
-        let done = match request.variable("CNI_COMMAND")? {
+        match request.variable("CNI_COMMAND")? {
             "ADD" => {
+                // The other commands are accepted without a network namespace.
                 request.variable("CNI_NETNS")?;
                 let pod = self.pod_network(request, netns)?;
-                return self
-                    .network
-                    .add(&pod)
-                    .await
-                    .map(|status| request.add_result(&pod, &status))
-                    .map_err(to_cni_error);
+                let status = self.network.add(&pod).await.map_err(to_cni_error)?;
+                return Ok(request.add_result(&pod, &status));
             }
-            "DEL" => self.network.remove(&self.pod_network(request, netns)?).await,
-            "CHECK" => self.network.check(&self.pod_network(request, netns)?).await,
-            "GC" if self.ignores_gc => Ok(()),
-            "GC" => self.network.gc(&request.valid_sandboxes()?).await,
-            "STATUS" => match self.network.ready().await {
-                Ok(status) if !status.ready => return Err(CniError::new(code::UNAVAILABLE, status.message)),
-                status => status.map(drop),
-            },
+            "DEL" => {
+                let pod = self.pod_network(request, netns)?;
+                self.network.remove(&pod).await.map_err(to_cni_error)?;
+            }
+            "CHECK" => {
+                let pod = self.pod_network(request, netns)?;
+                self.network.check(&pod).await.map_err(to_cni_error)?;
+            }
+            "GC" if self.ignores_gc => {}
+            "GC" => {
+                let valid = request.valid_sandboxes()?;
+                self.network.gc(&valid).await.map_err(to_cni_error)?;
+            }
+            "STATUS" => {
+                let status = self.network.ready().await.map_err(to_cni_error)?;
+                if !status.ready {
+                    return Err(CniError::new(code::UNAVAILABLE, status.message));
+                }
+            }
             other => return Err(CniError::new(code::ENVIRONMENT, format!("unknown CNI_COMMAND {other:?}"))),
-        };
-        done.map(|()| Value::Null).map_err(to_cni_error)
+        }
+        Ok(Value::Null)
     }
 
+    /// Returns the request's sandbox, with its labels and annotations if it is [registered](Self::register_sandbox).
     fn pod_network(&self, request: &CniRequest, netns: Option<&File>) -> Result<PodNetwork, CniError> {
         let mut pod = request.pod()?;
         if let Some(netns) = netns {
             pod.netns = format!("/proc/{}/fd/{}", std::process::id(), netns.as_raw_fd()).into();
         }
-        if let Some(config) = self.pending_sandboxes.lock().get(&pod.pod.to_string()).and_then(Weak::upgrade)
-        {
+
+        let pending = self.pending_sandboxes.lock();
+        if let Some(config) = pending.get(&pod.pod.to_string()).and_then(Weak::upgrade) {
             pod.labels = config.labels.clone();
             pod.annotations = config.annotations.clone();
         }

@@ -53,88 +53,132 @@ impl CniError {
 }
 
 impl CniRequest {
+    /// Returns an environment variable. An empty one counts as unset.
     pub(super) fn variable(&self, name: &str) -> Result<&str, CniError> {
-        let value = self.env.get(name).filter(|value| !value.is_empty());
-        value
-            .map(String::as_str)
-            .ok_or_else(|| CniError::new(code::ENVIRONMENT, format!("{name} is not set")))
+        match self.env.get(name) {
+            Some(value) if !value.is_empty() => Ok(value),
+            _ => Err(CniError::new(code::ENVIRONMENT, format!("{name} is not set"))),
+        }
     }
 
+    /// Returns the configuration's `cniVersion`, or an empty string if it has none.
     pub(super) fn version(&self) -> &str {
         self.config["cniVersion"].as_str().unwrap_or_default()
     }
 
     /// Returns the sandbox that the request refers to, without labels and annotations.
     pub(super) fn pod(&self) -> Result<PodNetwork, CniError> {
-        let args =
-            self.variable("CNI_ARGS").unwrap_or_default().split(';').filter_map(|arg| arg.split_once('='));
-        let arg = |name| {
-            args.clone().find(|(key, _)| *key == name).map(|(_, value)| value.to_owned()).unwrap_or_default()
-        };
-        let ports = self.config["runtimeConfig"]["portMappings"].as_array().into_iter().flatten();
-        let invalid = |port| CniError::new(code::CONFIGURATION, format!("invalid port mapping {port}"));
         Ok(PodNetwork {
             pod: PodRef {
-                namespace: arg("K8S_POD_NAMESPACE"),
-                name: arg("K8S_POD_NAME"),
-                uid: arg("K8S_POD_UID"),
+                namespace: self.arg("K8S_POD_NAMESPACE"),
+                name: self.arg("K8S_POD_NAME"),
+                uid: self.arg("K8S_POD_UID"),
             },
             sandbox: SandboxId(self.variable("CNI_CONTAINERID")?.to_owned()),
             netns: self.variable("CNI_NETNS").unwrap_or_default().into(),
             interface: self.variable("CNI_IFNAME")?.to_owned(),
-            port_mappings: ports
-                .map(|port| port_mapping(port).ok_or_else(|| invalid(port)))
-                .collect::<Result<_, _>>()?,
+            port_mappings: self.port_mappings()?,
             bandwidth: self.bandwidth(),
             ..PodNetwork::default()
         })
     }
 
+    /// Returns one of the `KEY=value` pairs in `CNI_ARGS`, or an empty string if it is missing.
+    fn arg(&self, name: &str) -> String {
+        let args = self.variable("CNI_ARGS").unwrap_or_default();
+        args.split(';')
+            .filter_map(|arg| arg.split_once('='))
+            .find(|(key, _)| *key == name)
+            .map_or_default(|(_, value)| value.to_owned())
+    }
+
+    fn port_mappings(&self) -> Result<Vec<PortMapping>, CniError> {
+        let mut mappings = Vec::new();
+        for port in elements(&self.config["runtimeConfig"]["portMappings"]) {
+            let Some(mapping) = port_mapping(port) else {
+                return Err(CniError::new(code::CONFIGURATION, format!("invalid port mapping {port}")));
+            };
+            mappings.push(mapping);
+        }
+        Ok(mappings)
+    }
+
     fn bandwidth(&self) -> Bandwidth {
-        let rate =
-            |name| field(&self.config["runtimeConfig"]["bandwidth"], name)?.as_u64().filter(|rate| *rate > 0);
-        Bandwidth { ingress: rate("ingressRate"), egress: rate("egressRate") }
+        let limits = &self.config["runtimeConfig"]["bandwidth"];
+        Bandwidth {
+            ingress: positive_field(limits, "ingressRate"),
+            egress: positive_field(limits, "egressRate"),
+        }
     }
 
     /// Returns the sandboxes that a `GC` must keep. A missing list is an error, so that nothing is collected.
     pub(super) fn valid_sandboxes(&self) -> Result<Vec<SandboxId>, CniError> {
-        let listed =
-            ["cni.dev/valid-attachments", "cni.dev/attachments"].iter().find_map(|key| self.config.get(key));
-        let listed = listed
-            .ok_or_else(|| CniError::new(code::CONFIGURATION, "cni.dev/valid-attachments is missing"))?;
-        let ids = listed.as_array().into_iter().flatten().filter_map(|valid| valid["containerID"].as_str());
+        let config = &self.config;
+        let list = config.get("cni.dev/valid-attachments").or_else(|| config.get("cni.dev/attachments"));
+        let Some(list) = list else {
+            return Err(CniError::new(code::CONFIGURATION, "cni.dev/valid-attachments is missing"));
+        };
+
+        let ids = elements(list).iter().filter_map(|attachment| attachment["containerID"].as_str());
         Ok(ids.map(|id| SandboxId(id.to_owned())).collect())
     }
 
     /// Builds the result of an `ADD`, in the request's CNI version.
     pub(super) fn add_result(&self, pod: &PodNetwork, status: &NetworkStatus) -> Value {
-        let sandbox = self.variable("CNI_NETNS").unwrap_or_default().to_owned();
-        let host = Interface { name: status.host_interface.clone(), ..Interface::default() };
-        let pod_interface = Interface {
+        let host_end = Interface { name: status.host_interface.clone(), ..Interface::default() };
+        let pod_end = Interface {
             name: pod.interface.clone(),
             mac: status.mac.clone(),
-            sandbox,
+            sandbox: self.variable("CNI_NETNS").unwrap_or_default().to_owned(),
             ..Interface::default()
         };
         let interfaces: Vec<_> =
-            [host, pod_interface].into_iter().filter(|link| !link.name.is_empty()).collect();
+            [host_end, pod_end].into_iter().filter(|link| !link.name.is_empty()).collect();
+
+        let pod_end_index = interfaces.len().checked_sub(1);
         let ips = status.ips.iter().map(|ip| Address {
             address: *ip,
             gateway: status.gateway.filter(|gateway| gateway.is_ipv4() == ip.addr().is_ipv4()),
-            interface: interfaces.len().checked_sub(1),
+            interface: pod_end_index,
         });
-        let ips = ips.collect();
         let mut result = json!(AddResult {
             cni_version: self.version().to_owned(),
-            ips,
+            ips: ips.collect(),
             interfaces,
             ..AddResult::default()
         });
-        for (index, ip) in status.ips.iter().enumerate().filter(|_| self.version().starts_with("0.")) {
-            result["ips"][index]["version"] = if ip.addr().is_ipv4() { "4" } else { "6" }.into();
+
+        // Before CNI 1.0.0, each address also states its IP version.
+        if self.version().starts_with("0.") {
+            for (index, ip) in status.ips.iter().enumerate() {
+                let version = if ip.addr().is_ipv4() { "4" } else { "6" };
+                result["ips"][index]["version"] = version.into();
+            }
         }
         result
     }
+}
+
+/// Parses one entry of the `portMappings` capability. Returns `None` if it is invalid.
+fn port_mapping(port: &Value) -> Option<PortMapping> {
+    let protocol_name = text_field(port, "protocol").unwrap_or("tcp");
+    let (protocol, _) = PROTOCOLS.iter().find(|(_, name)| name.eq_ignore_ascii_case(protocol_name))?;
+    let host_ip = match text_field(port, "hostIP") {
+        Some(text) => Some(text.parse().ok()?),
+        None => None,
+    };
+
+    Some(PortMapping {
+        protocol: *protocol,
+        container_port: positive_field(port, "containerPort")?.try_into().ok()?,
+        host_port: positive_field(port, "hostPort")?.try_into().ok()?,
+        host_ip,
+    })
+}
+
+/// Returns the elements of a JSON array. Any other value has none.
+fn elements(value: &Value) -> &[Value] {
+    value.as_array().map_or_default(Vec::as_slice)
 }
 
 /// Looks up a JSON key case-insensitively, as Go does; containerd sends `HostPort`.
@@ -142,14 +186,11 @@ fn field<'a>(object: &'a Value, name: &str) -> Option<&'a Value> {
     object.as_object()?.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
 }
 
-fn port_mapping(port: &Value) -> Option<PortMapping> {
-    let number = |name| u16::try_from(field(port, name)?.as_u64()?).ok().filter(|number| *number > 0);
-    let text = |name| field(port, name).and_then(Value::as_str).filter(|text| !text.is_empty());
-    let protocol = text("protocol").unwrap_or("tcp");
-    Some(PortMapping {
-        protocol: PROTOCOLS.iter().find(|(_, name)| name.eq_ignore_ascii_case(protocol))?.0,
-        container_port: number("containerPort")?,
-        host_port: number("hostPort")?,
-        host_ip: text("hostIP").map(str::parse).transpose().ok()?,
-    })
+fn positive_field(object: &Value, name: &str) -> Option<u64> {
+    field(object, name)?.as_u64().filter(|number| *number > 0)
+}
+
+/// Returns a string field. An empty one counts as unset.
+fn text_field<'a>(object: &'a Value, name: &str) -> Option<&'a str> {
+    field(object, name)?.as_str().filter(|text| !text.is_empty())
 }

@@ -17,11 +17,13 @@ pub(super) const CGROUP_PARENT_ANNOTATION: &str = "cluster.local/cgroup-parent";
 impl CriRuntime {
     /// Creates a pod's cgroup with its limits, before the runtime puts a sandbox in it.
     pub(super) async fn create_pod_cgroup(config: &SandboxConfig, driver: CgroupDriver) -> Result<()> {
-        match CgroupTree::open(driver).filter(|_| is_pod_cgroup(&config.linux.cgroup_parent, &config.pod.uid))
-        {
-            Some(tree) => tree.ensure(&config.linux.cgroup_parent, &config.linux.resources).await,
-            None => Ok(()),
+        let group = &config.linux.cgroup_parent;
+        if !is_pod_cgroup(group, &config.pod.uid) {
+            return Ok(());
         }
+
+        let Some(tree) = CgroupTree::open(driver) else { return Ok(()) };
+        tree.ensure(group, &config.linux.resources).await
     }
 
     /// Removes a pod's cgroup after sandbox creation failed, unless the pod has another sandbox.
@@ -30,22 +32,23 @@ impl CriRuntime {
         config: &SandboxConfig,
         driver: CgroupDriver,
     ) -> Result<()> {
+        let group = &config.linux.cgroup_parent;
         let is_used = self.listed_sandboxes().await?.iter().any(|other| pod_uid(other) == config.pod.uid);
-        match CgroupTree::open(driver)
-            .filter(|_| !is_used && is_pod_cgroup(&config.linux.cgroup_parent, &config.pod.uid))
-        {
-            Some(tree) => tree.remove(&config.linux.cgroup_parent).await,
-            None => Ok(()),
+        if is_used || !is_pod_cgroup(group, &config.pod.uid) {
+            return Ok(());
         }
+
+        let Some(tree) = CgroupTree::open(driver) else { return Ok(()) };
+        tree.remove(group).await
     }
 
     /// Updates the resource limits of the pod cgroup that a sandbox belongs to.
     pub(super) async fn update_pod_cgroup(&self, id: &SandboxId, resources: &Resources) -> Result<()> {
         let listed = self.listed_sandboxes().await?;
-        let sandbox = listed
-            .iter()
-            .find(|sandbox| sandbox.id == id.0)
-            .ok_or_else(|| Error::not_found("sandbox", &id.0))?;
+        let Some(sandbox) = listed.iter().find(|sandbox| sandbox.id == id.0) else {
+            return Err(Error::not_found("sandbox", &id.0));
+        };
+
         let Some(tree) = CgroupTree::open(self.cgroup_driver().await?) else { return Ok(()) };
         for group in pod_cgroups(sandbox) {
             if tree.exists(&group).await {
@@ -66,12 +69,9 @@ impl CriRuntime {
     }
 
     async fn listed_sandboxes(&self) -> Result<Vec<v1::PodSandbox>> {
-        Ok(self
-            .client()
-            .list_pod_sandbox(v1::ListPodSandboxRequest::default())
-            .await
-            .map_err(rpc_error)?
-            .items)
+        let request = v1::ListPodSandboxRequest::default();
+        let response = self.client().list_pod_sandbox(request).await.map_err(rpc_error)?;
+        Ok(response.items)
     }
 }
 
@@ -87,18 +87,19 @@ fn is_pod_cgroup(group: &str, uid: &str) -> bool {
 /// Returns the path of a sandbox's pod cgroup, or the candidate paths if an earlier version created it. The
 /// sandbox's creator chooses the UID, so a UID that is not a single path component yields no paths.
 fn pod_cgroups(sandbox: &v1::PodSandbox) -> Vec<String> {
-    match (sandbox.annotations.get(CGROUP_PARENT_ANNOTATION), pod_uid(sandbox)) {
-        (Some(group), uid) => is_pod_cgroup(group, uid).then(|| group.clone()).into_iter().collect(),
-        (None, uid) if uid.is_empty() || uid.contains('/') => Vec::new(),
-        (None, uid) => possible_cgroups(uid).into(),
+    let uid = pod_uid(sandbox);
+    match sandbox.annotations.get(CGROUP_PARENT_ANNOTATION) {
+        Some(group) if is_pod_cgroup(group, uid) => vec![group.clone()],
+        None if !uid.is_empty() && !uid.contains('/') => possible_cgroups(uid).into(),
+        _ => Vec::new(),
     }
 }
 
+/// Returns the pod cgroups of the sandbox `id` if it is its pod's last sandbox, and otherwise none.
 fn pod_cgroups_if_last(sandboxes: &[v1::PodSandbox], id: &str) -> Vec<String> {
-    let is_last = |target: &&v1::PodSandbox| {
-        sandboxes.iter().all(|other| other.id == id || pod_uid(other) != pod_uid(target))
-    };
-    sandboxes.iter().find(|sandbox| sandbox.id == id).filter(is_last).map(pod_cgroups).unwrap_or_default()
+    let Some(sandbox) = sandboxes.iter().find(|sandbox| sandbox.id == id) else { return Vec::new() };
+    let has_other = sandboxes.iter().any(|other| other.id != id && pod_uid(other) == pod_uid(sandbox));
+    if has_other { Vec::new() } else { pod_cgroups(sandbox) }
 }
 
 #[cfg(test)]

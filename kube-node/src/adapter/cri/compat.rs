@@ -32,10 +32,13 @@ impl CriRuntime {
                 .insert(cgroup::CGROUP_PARENT_ANNOTATION.to_owned(), linux.cgroup_parent.clone());
         }
         linux.cgroup_parent = driver.parent(&linux.cgroup_parent);
-        if let Some(security) = &mut linux.security_context {
-            // Drop `run_as_group` if no user is set: runtimes reject a group without a user, and the pause
-            // process needs no group.
-            security.run_as_group = security.run_as_group.filter(|_| security.run_as_user.is_some());
+
+        // Drop `run_as_group` if no user is set: runtimes reject a group without a user, and the pause
+        // process needs no group.
+        if let Some(security) = &mut linux.security_context
+            && security.run_as_user.is_none()
+        {
+            security.run_as_group = None;
         }
         cri_config
     }
@@ -47,19 +50,22 @@ impl CriRuntime {
         from: &ContainerConfig,
         pod: &SandboxConfig,
     ) -> Result<v1::ContainerConfig> {
+        // Querying the features takes two RPCs, so it is skipped for ordinary mounts.
         if from.mounts.iter().any(|mount| mount.recursive_read_only || mount.image.is_some()) {
             let features = self.features().await?;
-            from.mounts.iter().try_for_each(|mount| features.check_mount(mount, &pod.runtime_handler))?;
+            for mount in &from.mounts {
+                features.check_mount(mount, &pod.runtime_handler)?;
+            }
         }
+
         let mut cri_config = container::config(from);
         if let Some(users) = pod.linux.user_namespace {
             container::apply_user_namespace(&mut cri_config, from, users);
         }
-        if let Some(linux) = &mut cri_config.linux {
-            linux.resources = linux.resources.take().map(without_swap);
-        }
-        let linux = cri_config.linux.as_mut().and_then(|linux| linux.security_context.as_mut());
-        let Some(security) = linux else { return Ok(cri_config) };
+        let Some(linux) = &mut cri_config.linux else { return Ok(cri_config) };
+        linux.resources = linux.resources.take().map(without_swap);
+
+        let Some(security) = &mut linux.security_context else { return Ok(cri_config) };
         let has_user = security.run_as_user.is_some() || !security.run_as_username.is_empty();
         // Naming the user drops the image's group, so only containerd, which reports that, gets it without need.
         if !has_user && (security.run_as_group.is_some() || self.is_containerd().await?) {
@@ -98,12 +104,16 @@ pub(super) fn set_image_user(
     security: &mut v1::LinuxContainerSecurityContext,
     status: v1::ImageStatusResponse,
 ) {
-    if let Some(group) = image_group(&status).filter(|_| security.run_as_group.is_none()) {
-        let Ok(value) = group.parse() else { return };
-        security.run_as_group = Some(v1::Int64Value { value });
+    if security.run_as_group.is_none()
+        && let Some(group) = image_group(&status)
+    {
+        let Ok(gid) = group.parse() else { return };
+        security.run_as_group = Some(v1::Int64Value { value: gid });
     }
 
-    (security.run_as_user, security.run_as_username) = image_user(status.image.unwrap_or_default());
+    let (uid, username) = image_user(status.image.unwrap_or_default());
+    security.run_as_user = uid;
+    security.run_as_username = username;
 }
 
 /// Returns the group of `USER user:group`, from containerd's verbose image status.

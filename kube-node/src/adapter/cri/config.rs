@@ -1,3 +1,5 @@
+//! The settings of the CRI client.
+
 pub use crate::seam::CgroupDriver;
 
 /// Settings of the CRI client that cannot be discovered from the runtime.

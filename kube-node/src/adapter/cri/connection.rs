@@ -1,7 +1,9 @@
-use futures::future::BoxFuture;
+//! [`CriRuntime`] and its connection to the runtime's socket.
+
 use std::{path::Path, sync::Arc};
 
 use cri_client::Client;
+use futures::future::BoxFuture;
 use tokio::sync::broadcast;
 use tokio_util::task::AbortOnDropHandle;
 

@@ -19,14 +19,14 @@ pub(super) fn config(from: &ContainerConfig) -> v1::ContainerConfig {
         resources: Some(linux::resources(&from.linux.resources)),
         security_context: Some(linux::container_security(&from.linux.security)),
     };
-    let env = |(key, value): &(String, String)| v1::KeyValue { key: key.clone(), value: value.clone() };
+
     v1::ContainerConfig {
         metadata: Some(v1::ContainerMetadata { name: from.name.clone(), attempt: from.attempt }),
         image: Some(image),
         command: from.command.clone(),
         args: from.args.clone(),
         working_dir: from.working_dir.clone(),
-        envs: from.envs.iter().map(env).collect(),
+        envs: from.envs.iter().cloned().map(|(key, value)| v1::KeyValue { key, value }).collect(),
         mounts: from.mounts.iter().map(mount).collect(),
         devices: from.devices.iter().map(device).collect(),
         cdi_devices: from.cdi_devices.iter().map(|name| v1::CdiDevice { name: name.clone() }).collect(),
@@ -48,17 +48,22 @@ pub(super) fn apply_user_namespace(
     users: IdRange,
 ) {
     let users = linux::user_namespace(users);
-    for (cri_config, _) in cri_config.mounts.iter_mut().zip(&from.mounts).filter(|(_, mount)| !mount.host_ids)
-    {
-        cri_config.uid_mappings = users.uids.clone();
-        cri_config.gid_mappings = users.gids.clone();
+    for (cri_mount, mount) in cri_config.mounts.iter_mut().zip(&from.mounts) {
+        if !mount.host_ids {
+            cri_mount.uid_mappings = users.uids.clone();
+            cri_mount.gid_mappings = users.gids.clone();
+        }
     }
-    let security = cri_config.linux.as_mut().and_then(|linux| linux.security_context.as_mut());
-    if let Some(namespaces) = security.and_then(|security| security.namespace_options.as_mut()) {
+
+    if let Some(linux) = &mut cri_config.linux
+        && let Some(security) = &mut linux.security_context
+        && let Some(namespaces) = &mut security.namespace_options
+    {
         namespaces.userns_options = Some(users);
     }
 }
 
+/// Converts a mount to CRI, without its ID mappings.
 pub(super) fn mount(from: &Mount) -> v1::Mount {
     let propagation = match from.propagation {
         MountPropagation::Private => v1::MountPropagation::PropagationPrivate,
@@ -77,11 +82,7 @@ pub(super) fn mount(from: &Mount) -> v1::Mount {
             user_specified_image: mount.user_image.clone(),
             ..Default::default()
         }),
-        image_sub_path: from
-            .image
-            .as_ref()
-            .map(|mount| mount.sub_path.to_string_lossy().into_owned())
-            .unwrap_or_default(),
+        image_sub_path: from.image.as_ref().map_or_default(|mount| mount.sub_path.to_string_lossy().into()),
         ..Default::default()
     }
 }
@@ -130,11 +131,16 @@ pub(super) fn status(sandbox: SandboxId, from: v1::ContainerStatus) -> Container
     let finished_at = timestamp_from_nanos(from.finished_at);
     // Cap the start time at the finish time: containerd records the start time only after the start call
     // returns, when a short-lived process has already exited.
-    let started_at =
-        timestamp_from_nanos(from.started_at).map(|at| finished_at.map_or(at, |end| at.min(end)));
+    let started_at = match (timestamp_from_nanos(from.started_at), finished_at) {
+        (Some(start), Some(end)) => Some(start.min(end)),
+        (start, _) => start,
+    };
+
     let reason = reason(state, &from.reason, from.exit_code);
     let metadata = from.metadata.unwrap_or_default();
-    let image = from.image.unwrap_or_default();
+    let spec = from.image.unwrap_or_default();
+    let image = if spec.user_specified_image.is_empty() { spec.image } else { spec.user_specified_image };
+
     ContainerStatus {
         id: ContainerId(from.id),
         sandbox,
@@ -147,10 +153,7 @@ pub(super) fn status(sandbox: SandboxId, from: v1::ContainerStatus) -> Container
         exit_code: from.exit_code,
         reason,
         message: from.message,
-        image: match image.user_specified_image {
-            user_specified if user_specified.is_empty() => image.image,
-            user_specified => user_specified,
-        },
+        image,
         image_ref: from.image_ref,
         labels: from.labels.into_iter().collect(),
         annotations: from.annotations.into_iter().collect(),

@@ -8,14 +8,6 @@ use super::{CriRuntime, error::rpc_error};
 use crate::seam::{Mount, RuntimeCapabilities};
 use crate::{Error, Result};
 
-/// For each runtime, the first version that supports image volumes and the first that supports their
-/// `subPath`. CRI has no feature flag for either.
-const IMAGE_VOLUME_MIN_VERSIONS: [(&str, KernelVersion, KernelVersion); 3] = [
-    ("embedded", KernelVersion(0, 0), KernelVersion(0, 0)),
-    ("containerd", KernelVersion(2, 1), KernelVersion(2, 2)),
-    ("cri-o", KernelVersion(1, 31), KernelVersion(1, 33)),
-];
-
 /// The runtime's responses to the `Version` and `Status` RPCs.
 pub(super) struct RuntimeFeatures {
     version: v1::VersionResponse,
@@ -27,14 +19,13 @@ impl CriRuntime {
         let version = self.client().version(v1::VersionRequest::default()).await.map_err(rpc_error)?;
         Ok(version.runtime_name == "containerd")
     }
+
     /// Queries the runtime's features. The result is not cached, because the runtime may restart with a
     /// different version.
     pub(super) async fn features(&self) -> Result<RuntimeFeatures> {
         let version = self.client().version(v1::VersionRequest::default()).await.map_err(rpc_error)?;
-        Ok(RuntimeFeatures {
-            version,
-            status: self.client().status(v1::StatusRequest::default()).await.map_err(rpc_error)?,
-        })
+        let status = self.client().status(v1::StatusRequest::default()).await.map_err(rpc_error)?;
+        Ok(RuntimeFeatures { version, status })
     }
 }
 
@@ -46,7 +37,7 @@ impl RuntimeFeatures {
         let handlers = &self.status.runtime_handlers;
         let handler = handlers.iter().find(|candidate| candidate.name == handler);
         let features = handler.and_then(|handler| handler.features).unwrap_or_default();
-        let mut names = Vec::from_iter(handlers.iter().map(|handler| handler.name.clone()));
+        let mut names: Vec<String> = handlers.iter().map(|handler| handler.name.clone()).collect();
         names.sort();
 
         RuntimeCapabilities {
@@ -59,7 +50,7 @@ impl RuntimeFeatures {
             user_namespaces: features.user_namespaces,
             strict_groups: self.status.features.is_some_and(|features| features.supplemental_groups_policy),
             recursive_read_only: features.recursive_read_only_mounts,
-            image_volumes: self.image_volumes().0,
+            image_volumes: self.has_image_volumes(),
             cdi_devices: true,
             cpusets: true,
             hugepage_limits: true,
@@ -71,33 +62,49 @@ impl RuntimeFeatures {
 
     /// Rejects a mount that needs a feature which the runtime lacks and would silently ignore.
     pub(super) fn check_mount(&self, mount: &Mount, handler: &str) -> Result<()> {
-        let (has_image_volumes, has_sub_path) = self.image_volumes();
-        let missing_feature = match &mount.image {
-            Some(_) if !has_image_volumes => "image volumes",
-            Some(image) if !has_sub_path && !image.sub_path.as_os_str().is_empty() => {
-                "a subPath of image volumes"
+        if let Some(image) = &mount.image {
+            if !self.has_image_volumes() {
+                return Err(unsupported(mount, "image volumes"));
             }
-            _ if mount.recursive_read_only && !self.capabilities(handler).recursive_read_only => {
-                "recursive read-only mounts"
+            if !image.sub_path.is_empty() && !self.has_image_volume_sub_path() {
+                return Err(unsupported(mount, "a subPath of image volumes"));
             }
-            _ => return Ok(()),
-        };
-        Err(Error::Invalid(format!(
-            "{}: the runtime does not support {missing_feature}",
-            mount.container_path.display()
-        )))
+        }
+        if mount.recursive_read_only && !self.capabilities(handler).recursive_read_only {
+            return Err(unsupported(mount, "recursive read-only mounts"));
+        }
+        Ok(())
     }
 
-    /// Returns whether the runtime supports image volumes, and whether it supports their `subPath`.
-    fn image_volumes(&self) -> (bool, bool) {
-        let version: KernelVersion =
-            self.version.runtime_version.trim_start_matches('v').parse().unwrap_or_default();
-        let min_versions =
-            IMAGE_VOLUME_MIN_VERSIONS.iter().find(|(name, ..)| *name == self.version.runtime_name);
-        min_versions.map_or((false, false), |(_, volumes_since, sub_path_since)| {
-            (version >= *volumes_since, version >= *sub_path_since)
-        })
+    /// Returns whether the runtime supports image volumes. CRI has no feature flag for them.
+    fn has_image_volumes(&self) -> bool {
+        match self.version.runtime_name.as_str() {
+            "embedded" => true,
+            "containerd" => self.runtime_version() >= KernelVersion(2, 1),
+            "cri-o" => self.runtime_version() >= KernelVersion(1, 31),
+            _ => false,
+        }
     }
+
+    /// Returns whether the runtime supports the `subPath` of image volumes. CRI has no feature flag for it.
+    fn has_image_volume_sub_path(&self) -> bool {
+        match self.version.runtime_name.as_str() {
+            "embedded" => true,
+            "containerd" => self.runtime_version() >= KernelVersion(2, 2),
+            "cri-o" => self.runtime_version() >= KernelVersion(1, 33),
+            _ => false,
+        }
+    }
+
+    /// Returns the runtime's major and minor version. An unparsable one counts as the oldest.
+    fn runtime_version(&self) -> KernelVersion {
+        self.version.runtime_version.trim_start_matches('v').parse().unwrap_or_default()
+    }
+}
+
+fn unsupported(mount: &Mount, feature: &str) -> Error {
+    let path = mount.container_path.display();
+    Error::Invalid(format!("{path}: the runtime does not support {feature}"))
 }
 
 #[cfg(test)]

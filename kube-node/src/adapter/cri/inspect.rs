@@ -20,13 +20,19 @@ const MAX_CONCURRENT_STATUS_CALLS: usize = 8;
 
 /// Converts nanoseconds since the Unix epoch. Zero or a negative value means that the timestamp is unset.
 pub(super) fn timestamp_from_nanos(nanoseconds: i64) -> Option<Timestamp> {
-    (nanoseconds > 0).then(|| Timestamp::from_nanosecond(nanoseconds.into()).ok()).flatten()
+    if nanoseconds <= 0 {
+        return None;
+    }
+    Timestamp::from_nanosecond(nanoseconds.into()).ok()
 }
 
 /// Rounds a duration up to whole seconds, because CRI reads 0 as "immediately" or "no timeout".
 pub(super) fn ceil_seconds(duration: Duration) -> i64 {
-    let up = u64::from(duration.subsec_nanos() > 0);
-    i64::try_from(duration.as_secs().saturating_add(up)).unwrap_or(i64::MAX)
+    let mut seconds = duration.as_secs();
+    if duration.subsec_nanos() > 0 {
+        seconds = seconds.saturating_add(1);
+    }
+    i64::try_from(seconds).unwrap_or(i64::MAX)
 }
 
 /// Returns whether the container is running, as exec, attach and reopening the log require.
@@ -47,10 +53,8 @@ pub(super) fn runtime_info(
     version: v1::VersionResponse,
     conditions: Vec<v1::RuntimeCondition>,
 ) -> RuntimeInfo {
-    let is_true =
-        |kind: &str| conditions.iter().any(|condition| condition.r#type == kind && condition.status);
-    let ready = is_true("RuntimeReady");
-    let network_ready = is_true("NetworkReady");
+    let ready = is_condition_true(&conditions, "RuntimeReady");
+    let network_ready = is_condition_true(&conditions, "NetworkReady");
     let failed = conditions.into_iter().find(|condition| !condition.status).unwrap_or_default();
     RuntimeInfo {
         name: version.runtime_name,
@@ -62,22 +66,27 @@ pub(super) fn runtime_info(
     }
 }
 
+fn is_condition_true(conditions: &[v1::RuntimeCondition], kind: &str) -> bool {
+    conditions.iter().any(|condition| condition.r#type == kind && condition.status)
+}
+
 /// Fetches the statuses of these sandboxes, skipping any that have been removed.
 pub(super) async fn sandboxes(client: &Client, ids: Vec<String>) -> Result<Vec<SandboxStatus>> {
-    let fetch_status = |id: String| {
-        let client = client.clone();
-        async move {
-            let request = v1::PodSandboxStatusRequest { pod_sandbox_id: id.clone(), verbose: false };
-            match client.pod_sandbox_status(request).await {
-                Ok(response) => Ok(response.status.map(sandbox::status)),
-                Err(error) if error.is_not_found() => Ok(None),
-                Err(error) => Err(object_error("sandbox", &id)(error)),
-            }
-        }
-    };
-    let responses =
-        stream::iter(ids.into_iter().map(fetch_status)).buffer_unordered(MAX_CONCURRENT_STATUS_CALLS);
-    responses.try_filter_map(|status| async move { Ok(status) }).try_collect().await
+    stream::iter(ids)
+        .map(|id| sandbox_status(client.clone(), id))
+        .buffer_unordered(MAX_CONCURRENT_STATUS_CALLS)
+        .try_filter_map(|status| async move { Ok(status) })
+        .try_collect()
+        .await
+}
+
+async fn sandbox_status(client: Client, id: String) -> Result<Option<SandboxStatus>> {
+    let request = v1::PodSandboxStatusRequest { pod_sandbox_id: id.clone(), verbose: false };
+    match client.pod_sandbox_status(request).await {
+        Ok(response) => Ok(response.status.map(sandbox::status)),
+        Err(error) if error.is_not_found() => Ok(None),
+        Err(error) => Err(object_error("sandbox", &id)(error)),
+    }
 }
 
 /// Fetches the statuses of these containers, each given with its sandbox ID, skipping any that have been removed.
@@ -85,20 +94,21 @@ pub(super) async fn containers(
     client: &Client,
     ids: Vec<(String, SandboxId)>,
 ) -> Result<Vec<ContainerStatus>> {
-    let fetch_status = |(id, sandbox): (String, SandboxId)| {
-        let client = client.clone();
-        async move {
-            let request = v1::ContainerStatusRequest { container_id: id.clone(), verbose: false };
-            match client.container_status(request).await {
-                Ok(response) => Ok(response.status.map(|status| container::status(sandbox, status))),
-                Err(error) if error.is_not_found() => Ok(None),
-                Err(error) => Err(object_error("container", &id)(error)),
-            }
-        }
-    };
-    let responses =
-        stream::iter(ids.into_iter().map(fetch_status)).buffer_unordered(MAX_CONCURRENT_STATUS_CALLS);
-    responses.try_filter_map(|status| async move { Ok(status) }).try_collect().await
+    stream::iter(ids)
+        .map(|(id, sandbox)| container_status(client.clone(), id, sandbox))
+        .buffer_unordered(MAX_CONCURRENT_STATUS_CALLS)
+        .try_filter_map(|status| async move { Ok(status) })
+        .try_collect()
+        .await
+}
+
+async fn container_status(client: Client, id: String, sandbox: SandboxId) -> Result<Option<ContainerStatus>> {
+    let request = v1::ContainerStatusRequest { container_id: id.clone(), verbose: false };
+    match client.container_status(request).await {
+        Ok(response) => Ok(response.status.map(|status| container::status(sandbox, status))),
+        Err(error) if error.is_not_found() => Ok(None),
+        Err(error) => Err(object_error("container", &id)(error)),
+    }
 }
 
 /// Returns whether an error is too generic to interpret. Runtimes report most rejections this way, so the
@@ -133,13 +143,16 @@ impl CriRuntime {
     pub(super) async fn classify_create_error(
         &self,
         sandbox: &SandboxId,
-        (name, attempt): (&str, u32),
+        name: &str,
+        attempt: u32,
         error: Error,
     ) -> Error {
         // containerd also returns `NotFound` for a stopped sandbox, referring to the sandbox's process.
         if !is_unclassified(&error) && !error.is_not_found() {
             return error;
         }
+
+        // A failed lookup is ignored, so that it does not hide the original error.
         let filter = SandboxFilter { id: Some(sandbox.clone()), ..SandboxFilter::default() };
         match self.sandboxes(&filter).await.as_deref() {
             Ok([]) => return Error::not_found("sandbox", &sandbox.0),
@@ -148,11 +161,12 @@ impl CriRuntime {
             }
             _ => {}
         }
+
         let filter = ContainerFilter { sandbox: Some(sandbox.clone()), ..ContainerFilter::default() };
         let existing = self.containers(&filter).await.unwrap_or_default();
-        match existing.iter().any(|other| other.name == name && other.attempt == attempt) {
-            true => Error::Conflict(error.to_string()),
-            false => error,
+        if existing.iter().any(|other| other.name == name && other.attempt == attempt) {
+            return Error::Conflict(error.to_string());
         }
+        error
     }
 }

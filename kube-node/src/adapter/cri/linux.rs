@@ -38,36 +38,46 @@ pub(super) fn resources(from: &Resources) -> v1::LinuxContainerResources {
 
 /// Converts a container's CPU and memory limits from CRI. A value of 0 means unset.
 pub(super) fn resources_from_cri(from: &v1::LinuxContainerResources) -> Resources {
-    let some = |value: i64| Some(value).filter(|value| *value != 0);
-    let positive = |value: i64| u64::try_from(value).ok().filter(|value| *value > 0);
     Resources {
         cpu_shares: positive(from.cpu_shares),
-        cpu_quota: some(from.cpu_quota),
+        cpu_quota: non_zero(from.cpu_quota),
         cpu_period: positive(from.cpu_period),
-        memory_limit: some(from.memory_limit_in_bytes),
+        memory_limit: non_zero(from.memory_limit_in_bytes),
         ..Resources::default()
     }
 }
 
+fn non_zero(value: i64) -> Option<i64> {
+    (value != 0).then_some(value)
+}
+
+fn positive(value: i64) -> Option<u64> {
+    u64::try_from(value).ok().filter(|value| *value > 0)
+}
+
 /// Converts a container's security context to CRI.
 pub(super) fn container_security(from: &ContainerSecurity) -> v1::LinuxContainerSecurityContext {
+    // Omit the user name if a UID is set, since runtimes reject both together.
+    let run_as_username = match from.run_as_user {
+        Some(_) => String::new(),
+        None => from.run_as_username.clone().unwrap_or_default(),
+    };
+    let groups_policy = if from.strict_groups {
+        v1::SupplementalGroupsPolicy::Strict
+    } else {
+        v1::SupplementalGroupsPolicy::Merge
+    };
+
     v1::LinuxContainerSecurityContext {
         capabilities: Some(capabilities(&from.capabilities)),
         privileged: from.privileged,
         namespace_options: Some(namespaces(&from.namespaces)),
         run_as_user: int64_value(from.run_as_user),
         run_as_group: int64_value(from.run_as_group),
-        run_as_username: match from.run_as_user {
-            // Omit the user name if a UID is set, since runtimes reject both together.
-            Some(_) => String::new(),
-            None => from.run_as_username.clone().unwrap_or_default(),
-        },
+        run_as_username,
         readonly_rootfs: from.readonly_rootfs,
         supplemental_groups: from.supplemental_groups.clone(),
-        supplemental_groups_policy: match from.strict_groups {
-            true => v1::SupplementalGroupsPolicy::Strict.into(),
-            false => v1::SupplementalGroupsPolicy::Merge.into(),
-        },
+        supplemental_groups_policy: groups_policy.into(),
         selinux_options: from.selinux.as_ref().map(selinux),
         no_new_privs: from.no_new_privs,
         masked_paths: from.masked_paths.clone(),
@@ -93,36 +103,42 @@ pub(super) fn int64_value(value: Option<i64>) -> Option<v1::Int64Value> {
 
 /// Converts the network, PID and IPC namespace modes to CRI.
 pub(super) fn namespaces(from: &Namespaces) -> v1::NamespaceOption {
-    let mode = |mode: &NamespaceMode| match mode {
-        NamespaceMode::Pod => v1::NamespaceMode::Pod as i32,
-        NamespaceMode::Container => v1::NamespaceMode::Container as i32,
-        NamespaceMode::Node => v1::NamespaceMode::Node as i32,
-        NamespaceMode::Target(_) => v1::NamespaceMode::Target as i32,
-    };
     let target_id = match &from.pid {
         NamespaceMode::Target(id) => id.clone(),
         _ => String::new(),
     };
     v1::NamespaceOption {
-        network: mode(&from.network),
-        pid: mode(&from.pid),
-        ipc: mode(&from.ipc),
+        network: namespace_mode(&from.network).into(),
+        pid: namespace_mode(&from.pid).into(),
+        ipc: namespace_mode(&from.ipc).into(),
         target_id,
         ..Default::default()
     }
 }
 
-/// Converts a container's UID, GID and supplemental groups from CRI.
+fn namespace_mode(from: &NamespaceMode) -> v1::NamespaceMode {
+    match from {
+        NamespaceMode::Pod => v1::NamespaceMode::Pod,
+        NamespaceMode::Container => v1::NamespaceMode::Container,
+        NamespaceMode::Node => v1::NamespaceMode::Node,
+        NamespaceMode::Target(_) => v1::NamespaceMode::Target,
+    }
+}
+
+/// Converts a container's UID, GID and supplemental groups from CRI. Returns `None` if the UID or GID is out of
+/// range.
 pub(super) fn user(from: &v1::LinuxContainerUser) -> Option<ContainerUser> {
-    let id = |id: &i64| u32::try_from(*id).ok();
     let mut user = ContainerUser::default();
-    (user.uid, user.gid) = (id(&from.uid)?, id(&from.gid)?);
-    user.supplemental_groups = from.supplemental_groups.iter().filter_map(id).collect();
+    user.uid = u32::try_from(from.uid).ok()?;
+    user.gid = u32::try_from(from.gid).ok()?;
+    user.supplemental_groups =
+        from.supplemental_groups.iter().filter_map(|gid| u32::try_from(*gid).ok()).collect();
     Some(user)
 }
 
-pub(super) fn user_namespace(IdRange { host_id, length, .. }: IdRange) -> v1::UserNamespace {
-    let ids = vec![v1::IdMapping { host_id, container_id: 0, length }];
+/// Builds a pod-level user namespace that maps UIDs and GIDs from 0 to the same range on the host.
+pub(super) fn user_namespace(range: IdRange) -> v1::UserNamespace {
+    let ids = vec![v1::IdMapping { host_id: range.host_id, container_id: 0, length: range.length }];
     v1::UserNamespace { mode: v1::NamespaceMode::Pod.into(), uids: ids.clone(), gids: ids }
 }
 

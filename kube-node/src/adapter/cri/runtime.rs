@@ -25,35 +25,32 @@ impl Runtime for CriRuntime {
         let version = self.client().version(v1::VersionRequest::default()).await.map_err(rpc_error)?;
         let status = self.client().status(v1::StatusRequest::default()).await.map_err(rpc_error)?;
         let info = runtime_info(version, status.status.unwrap_or_default().conditions);
-        let Some(cni) = self.cni.as_ref().filter(|_| info.ready && info.network_ready) else {
+        if !info.ready || !info.network_ready {
             return Ok(info);
-        };
+        }
+
+        // The network behind the runtime's CNI plugin has to be ready as well.
+        let Some(cni) = &self.cni else { return Ok(info) };
         let network = cni.network().ready().await?;
         let reason = if network.ready { String::new() } else { "NetworkPluginNotReady".to_owned() };
         Ok(RuntimeInfo { network_ready: network.ready, reason, message: network.message, ..info })
     }
 
     async fn run_sandbox(&self, config: &SandboxConfig) -> Result<SandboxId> {
-        let _expected = self.cni.as_ref().map(|cni| cni.register_sandbox(config));
+        // The runtime calls the CNI plugin during `RunPodSandbox`, so the registration must outlive the call.
+        let _registration = self.cni.as_ref().map(|cni| cni.register_sandbox(config));
         let driver = self.cgroup_driver().await?;
-        let request = v1::RunPodSandboxRequest {
-            config: Some(self.sandbox_config(config, driver)),
-            runtime_handler: config.runtime_handler.clone(),
+        let error = match self.create_cgroup_and_sandbox(config, driver).await {
+            Ok(id) => return Ok(id),
+            Err(error) => error,
         };
-        let result = async {
-            Self::create_pod_cgroup(config, driver).await?;
-            self.client().run_pod_sandbox(request).await.map_err(object_error("sandbox", &config.pod.name))
-        };
-        let result = result.await;
-        if result.is_err()
-            && let Err(error) = self.roll_back_pod_cgroup(config, driver).await
-        {
-            tracing::warn!(pod = %config.pod, %error, "failed to remove a cgroup");
+
+        if let Err(error) = self.roll_back_pod_cgroup(config, driver).await {
+            tracing::warn!(pod = %config.pod, %error, "failed to remove a cgroup, leaving it behind");
         }
-        match result {
-            Ok(response) => Ok(SandboxId(response.pod_sandbox_id)),
-            Err(Error::Failed(message)) if is_unknown_handler(&message) => Err(Error::Invalid(message)),
-            Err(error) => Err(add_cgroup_driver_hint(error, driver)),
+        match error {
+            Error::Failed(message) if is_unknown_handler(&message) => Err(Error::Invalid(message)),
+            error => Err(add_cgroup_driver_hint(error, driver)),
         }
     }
 
@@ -67,20 +64,22 @@ impl Runtime for CriRuntime {
         // Remove the pod's cgroup before its sandbox: after a crash between the two steps, the sandbox is the
         // only record of the pod.
         if let Err(error) = self.remove_pod_cgroup(id).await {
-            tracing::warn!(sandbox = %id, %error, "failed to remove a cgroup");
+            tracing::warn!(sandbox = %id, %error, "failed to remove a cgroup, leaving it behind");
         }
+
         let request = v1::RemovePodSandboxRequest { pod_sandbox_id: id.0.clone() };
         ignore_not_found(self.client().remove_pod_sandbox(request).await, "sandbox", &id.0)
     }
 
     async fn sandboxes(&self, filter: &SandboxFilter) -> Result<Vec<SandboxStatus>> {
         let request = v1::ListPodSandboxRequest { filter: Some(sandbox::filter(filter)) };
-        let listed = self.client().list_pod_sandbox(request).await.map_err(rpc_error)?.items;
-        let matches_pod = |item: &v1::PodSandbox| {
-            let uid = item.metadata.as_ref().map(|metadata| &metadata.uid);
-            filter.pod_uid.is_none() || filter.pod_uid.as_ref() == uid
-        };
-        let ids = listed.into_iter().filter(matches_pod).map(|item| item.id).collect();
+        let mut listed = self.client().list_pod_sandbox(request).await.map_err(rpc_error)?.items;
+        // Each sandbox costs a status RPC, so drop those of other pods first.
+        if let Some(uid) = &filter.pod_uid {
+            listed.retain(|item| item.metadata.as_ref().is_some_and(|metadata| metadata.uid == *uid));
+        }
+
+        let ids = listed.into_iter().map(|item| item.id).collect();
         let mut statuses = inspect::sandboxes(self.client(), ids).await?;
         statuses.retain(|status| filter.matches(status));
         Ok(statuses)
@@ -92,16 +91,17 @@ impl Runtime for CriRuntime {
         config: &ContainerConfig,
         sandbox_config: &SandboxConfig,
     ) -> Result<ContainerId> {
+        let cri_config = self.container_config(config, sandbox_config).await?;
+        let driver = self.cgroup_driver().await?;
         let request = v1::CreateContainerRequest {
             pod_sandbox_id: sandbox.0.clone(),
-            config: Some(self.container_config(config, sandbox_config).await?),
-            sandbox_config: Some(self.sandbox_config(sandbox_config, self.cgroup_driver().await?)),
+            config: Some(cri_config),
+            sandbox_config: Some(self.sandbox_config(sandbox_config, driver)),
         };
+
         match self.client().create_container(request).await.map_err(object_error("sandbox", &sandbox.0)) {
             Ok(response) => Ok(ContainerId(response.container_id)),
-            Err(error) => {
-                Err(self.classify_create_error(sandbox, (&config.name, config.attempt), error).await)
-            }
+            Err(error) => Err(self.classify_create_error(sandbox, &config.name, config.attempt, error).await),
         }
     }
 
@@ -140,8 +140,11 @@ impl Runtime for CriRuntime {
     }
 
     fn events(&self) -> BoxStream<'static, RuntimeEvent> {
-        let lagged = || RuntimeEvent { pod_uid: String::new(), kind: RuntimeEventKind::Lagged };
-        BroadcastStream::new(self.subscribe()).map(move |event| event.unwrap_or_else(|_| lagged())).boxed()
+        let events = BroadcastStream::new(self.subscribe()).map(|received| match received {
+            Ok(event) => event,
+            Err(_lagged) => RuntimeEvent { pod_uid: String::new(), kind: RuntimeEventKind::Lagged },
+        });
+        events.boxed()
     }
 
     fn images(&self) -> Arc<dyn ImageService> {
@@ -169,11 +172,34 @@ impl Runtime for CriRuntime {
         if let Some(cni) = &self.cni {
             cni.network().configure(cidrs).await?;
         }
+
         let pod_cidr = cidrs.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
         let network_config = Some(v1::NetworkConfig { pod_cidr });
         let runtime_config = Some(v1::RuntimeConfig { network_config });
         let request = v1::UpdateRuntimeConfigRequest { runtime_config };
-        self.client().update_runtime_config(request).await.map(|_| ()).map_err(rpc_error)
+        self.client().update_runtime_config(request).await.map_err(rpc_error)?;
+        Ok(())
+    }
+}
+
+impl CriRuntime {
+    async fn create_cgroup_and_sandbox(
+        &self,
+        config: &SandboxConfig,
+        driver: super::CgroupDriver,
+    ) -> Result<SandboxId> {
+        Self::create_pod_cgroup(config, driver).await?;
+
+        let request = v1::RunPodSandboxRequest {
+            config: Some(self.sandbox_config(config, driver)),
+            runtime_handler: config.runtime_handler.clone(),
+        };
+        let response = self
+            .client()
+            .run_pod_sandbox(request)
+            .await
+            .map_err(object_error("sandbox", &config.pod.name))?;
+        Ok(SandboxId(response.pod_sandbox_id))
     }
 }
 
@@ -185,12 +211,8 @@ impl RuntimeResize for CriRuntime {
             linux: Some(without_swap(linux::resources(resources))),
             ..Default::default()
         };
-        match self
-            .client()
-            .update_container_resources(request)
-            .await
-            .map_err(object_error("container", &id.0))
-        {
+        let result = self.client().update_container_resources(request).await;
+        match result.map_err(object_error("container", &id.0)) {
             Ok(_) => Ok(()),
             Err(error) => Err(self.classify_error(id, error, is_running).await),
         }

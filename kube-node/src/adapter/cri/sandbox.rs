@@ -56,7 +56,10 @@ fn linux_config(from: &SandboxLinux) -> v1::LinuxPodSandboxConfig {
 
 /// Converts the pod's DNS configuration. `None` makes the runtime use the host's `resolv.conf`.
 fn dns(from: &DnsConfig) -> Option<v1::DnsConfig> {
-    (*from != DnsConfig::default()).then(|| v1::DnsConfig {
+    if *from == DnsConfig::default() {
+        return None;
+    }
+    Some(v1::DnsConfig {
         servers: from.servers.clone(),
         searches: from.searches.clone(),
         options: from.options.clone(),
@@ -116,9 +119,11 @@ pub(super) fn status(from: v1::PodSandboxStatus) -> SandboxStatus {
     }
 }
 
-/// A stock API server refuses a pod status with two addresses of one family.
+/// Keeps the first address of each IP family. A stock API server refuses a pod status with two of one family.
 fn first_of_each_family(mut ips: impl Iterator<Item = IpAddr>) -> Vec<IpAddr> {
     let Some(primary) = ips.next() else { return Vec::new() };
-    let secondary = ips.find(|ip| ip.is_ipv4() != primary.is_ipv4());
-    std::iter::once(primary).chain(secondary).collect()
+    match ips.find(|ip| ip.is_ipv4() != primary.is_ipv4()) {
+        Some(secondary) => vec![primary, secondary],
+        None => vec![primary],
+    }
 }

@@ -2,17 +2,20 @@
 
 use cri_client::streaming::{self, Exit};
 use cri_client::v1;
-use futures::{FutureExt, StreamExt};
+use futures::{FutureExt, StreamExt, stream::BoxStream};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
 use super::CriRuntime;
 use super::error::rpc_error;
 use crate::seam::{
-    ContainerFilter, ContainerId, ContainerState, ExecRequest, ExecSession, Runtime, RuntimeEventKind,
-    TerminalSize,
+    ContainerFilter, ContainerId, ContainerState, ExecRequest, ExecSession, Runtime, RuntimeEvent,
+    RuntimeEventKind, TerminalSize,
 };
 use crate::{Error, Result};
+
+/// The number of terminal resize events that may wait to be forwarded.
+const RESIZE_CHANNEL_CAPACITY: usize = 8;
 
 pub(super) fn exec(id: &ContainerId, request: &ExecRequest) -> v1::ExecRequest {
     v1::ExecRequest {
@@ -89,7 +92,7 @@ async fn dial(url: &str) -> Result<(TcpStream, DisconnectOnDrop)> {
 
 /// Forwards terminal resize events until either channel closes.
 fn forward_resizes(to: mpsc::Sender<streaming::TerminalSize>) -> mpsc::Sender<TerminalSize> {
-    let (sender, mut sizes) = mpsc::channel::<TerminalSize>(8);
+    let (sender, mut sizes) = mpsc::channel::<TerminalSize>(RESIZE_CHANNEL_CAPACITY);
     tokio::spawn(async move {
         while let Some(TerminalSize { width, height }) = sizes.recv().await {
             if to.send(streaming::TerminalSize { width, height }).await.is_err() {
@@ -108,26 +111,34 @@ pub(super) fn with_container_exit_code(
     id: ContainerId,
 ) -> ExecSession {
     let streams = session.exit;
+    // Subscribe before the first status check, so that no exit is missed in between.
     let mut events = runtime.events();
+
     let exit = async move {
-        let ended = streams.await?;
-        let wakeup_events = [
-            RuntimeEventKind::ContainerExited(id.clone()),
-            RuntimeEventKind::ContainerRemoved(id.clone()),
-            RuntimeEventKind::Lagged,
-        ];
+        let session_code = streams.await?;
         loop {
             let containers = runtime.containers(&ContainerFilter::by_id(id.clone())).await?;
-            match containers.first() {
-                Some(status) if status.state == ContainerState::Running => {}
-                Some(status) => return Ok(status.exit_code),
-                None => return Ok(ended),
+            let Some(status) = containers.first() else { return Ok(session_code) };
+            if status.state != ContainerState::Running {
+                return Ok(status.exit_code);
             }
-            while !wakeup_events
-                .contains(&events.next().await.map_or(RuntimeEventKind::Lagged, |event| event.kind))
-            {
-            }
+            wait_for_possible_exit(&mut events, &id).await;
         }
     };
     ExecSession { exit: exit.boxed(), ..session }
+}
+
+/// Waits until the container has exited or been removed, or until such an event may have been lost.
+async fn wait_for_possible_exit(events: &mut BoxStream<'static, RuntimeEvent>, id: &ContainerId) {
+    while let Some(event) = events.next().await {
+        match event.kind {
+            RuntimeEventKind::ContainerExited(ended) | RuntimeEventKind::ContainerRemoved(ended)
+                if ended == *id =>
+            {
+                return;
+            }
+            RuntimeEventKind::Lagged => return,
+            _ => {}
+        }
+    }
 }

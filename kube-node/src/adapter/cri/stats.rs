@@ -65,11 +65,14 @@ pub(super) fn auth(from: &RegistryAuth) -> v1::AuthConfig {
 
 /// Sums the usage of several filesystems.
 pub(super) fn usage(from: &[v1::FilesystemUsage]) -> FsUsage {
-    let total = |field: fn(&v1::FilesystemUsage) -> Option<&v1::UInt64Value>| {
-        from.iter().filter_map(field).fold(0u64, |sum, more| sum.saturating_add(more.value))
-    };
-    FsUsage {
-        used_bytes: total(|fs| fs.used_bytes.as_ref()),
-        inodes_used: total(|fs| fs.inodes_used.as_ref()),
+    let mut total = FsUsage { used_bytes: 0, inodes_used: 0 };
+    for filesystem in from {
+        if let Some(bytes) = &filesystem.used_bytes {
+            total.used_bytes = total.used_bytes.saturating_add(bytes.value);
+        }
+        if let Some(inodes) = &filesystem.inodes_used {
+            total.inodes_used = total.inodes_used.saturating_add(inodes.value);
+        }
     }
+    total
 }

@@ -19,20 +19,17 @@ impl RuntimeStreams for CriRuntime {
         if let Some(timeout) = request.timeout {
             return self.run_to_end(id, &request.command, timeout).await.map(ExecSession::from);
         }
-        match self.client().exec(session::exec(id, &request)).await.map_err(object_error("container", &id.0))
-        {
+
+        let prepared = self.client().exec(session::exec(id, &request)).await;
+        match prepared.map_err(object_error("container", &id.0)) {
             Ok(response) => session::open(&response.url, &request).await,
             Err(error) => Err(self.classify_error(id, error, is_running).await),
         }
     }
 
     async fn attach(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {
-        match self
-            .client()
-            .attach(session::attach(id, &request))
-            .await
-            .map_err(object_error("container", &id.0))
-        {
+        let prepared = self.client().attach(session::attach(id, &request)).await;
+        match prepared.map_err(object_error("container", &id.0)) {
             Ok(response) => {
                 let session = session::open(&response.url, &request).await?;
                 Ok(session::with_container_exit_code(session, self.clone(), id.clone()))

@@ -16,52 +16,72 @@ const RELIST_PERIOD: Duration = Duration::from_secs(1);
 /// The relist period while the CRI event stream works.
 const EVENTED_RELIST_PERIOD: Duration = Duration::from_secs(10);
 
-/// A snapshot of all sandboxes and containers by ID, each with its pod UID and state.
+/// A snapshot of all sandboxes and containers, by ID.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct RuntimeSnapshot {
-    pub(super) sandboxes: BTreeMap<String, (String, bool)>,
-    pub(super) containers: BTreeMap<String, (String, ContainerState)>,
+    pub(super) sandboxes: BTreeMap<String, SandboxRecord>,
+    pub(super) containers: BTreeMap<String, ContainerRecord>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct SandboxRecord {
+    pub(super) pod_uid: String,
+    pub(super) is_ready: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct ContainerRecord {
+    pub(super) pod_uid: String,
+    pub(super) state: ContainerState,
 }
 
 /// Publishes runtime events. Never returns.
 pub(super) async fn watch(
     client: Client,
-    events: broadcast::Sender<RuntimeEvent>,
+    sender: broadcast::Sender<RuntimeEvent>,
     mut snapshot: RuntimeSnapshot,
 ) {
-    let publish = |event| {
-        // Having no subscribers is not an error.
-        let _no_subscribers = events.send(event);
-    };
     let mut event_stream = open_event_stream(client.clone(), Duration::ZERO);
     let mut period = RELIST_PERIOD;
-    let mut next = Instant::now() + period;
+    let mut next_relist = Instant::now() + period;
+
     loop {
         tokio::select! {
             item = event_stream.next() => match item {
                 Some(Ok(event)) => {
                     period = EVENTED_RELIST_PERIOD;
-                    snapshot.apply(&event).into_iter().for_each(publish);
+                    publish(&sender, snapshot.apply(&event));
                 }
-                Some(Err(Error::Unsupported { .. })) => event_stream = stream::pending().boxed(),
+                Some(Err(Error::Unsupported { .. })) => {
+                    tracing::debug!("the container runtime does not stream events, relying on relisting");
+                    event_stream = stream::pending().boxed();
+                }
                 ended => {
                     tracing::debug!(?ended, "the CRI event stream ended");
                     event_stream = open_event_stream(client.clone(), RELIST_PERIOD);
+                    // Events may have been lost, so relist at once.
                     period = RELIST_PERIOD;
-                    next = Instant::now();
+                    next_relist = Instant::now();
                 }
             },
-            () = sleep_until(next) => {
+            () = sleep_until(next_relist) => {
                 match RuntimeSnapshot::fetch(&client).await {
-                    Ok(now) => {
-                        snapshot.diff(&now).into_iter().for_each(publish);
-                        snapshot = now;
+                    Ok(current) => {
+                        publish(&sender, snapshot.diff(&current));
+                        snapshot = current;
                     }
                     Err(error) => tracing::debug!(%error, "failed to relist the container runtime"),
                 }
-                next = Instant::now() + period;
+                next_relist = Instant::now() + period;
             }
         }
+    }
+}
+
+fn publish(sender: &broadcast::Sender<RuntimeEvent>, events: Vec<RuntimeEvent>) {
+    for event in events {
+        // Having no subscribers is not an error.
+        let _ = sender.send(event);
     }
 }
 
@@ -84,39 +104,56 @@ impl RuntimeSnapshot {
     }
 
     pub(super) fn from_lists(sandboxes: Vec<v1::PodSandbox>, containers: Vec<v1::Container>) -> Self {
-        let sandbox = |item: v1::PodSandbox| {
-            let ready = item.state() == v1::PodSandboxState::SandboxReady;
-            (item.id, (item.metadata.unwrap_or_default().uid, ready))
-        };
-        let sandboxes: BTreeMap<_, _> = sandboxes.into_iter().map(sandbox).collect();
-        let container = |item: v1::Container| {
-            let uid = sandboxes.get(&item.pod_sandbox_id).map(|(uid, _)| uid.clone()).unwrap_or_default();
+        let mut snapshot = Self::default();
+        for item in sandboxes {
+            let is_ready = item.state() == v1::PodSandboxState::SandboxReady;
+            let pod_uid = item.metadata.unwrap_or_default().uid;
+            snapshot.sandboxes.insert(item.id, SandboxRecord { pod_uid, is_ready });
+        }
+
+        // CRI lists a container without its pod, so the UID comes from its sandbox.
+        for item in containers {
+            let sandbox = snapshot.sandboxes.get(&item.pod_sandbox_id);
+            let pod_uid = sandbox.map_or_default(|sandbox| sandbox.pod_uid.clone());
             let state = container::state(item.state());
-            (item.id, (uid, state))
-        };
-        let containers = containers.into_iter().map(container).collect();
-        Self { sandboxes, containers }
+            snapshot.containers.insert(item.id, ContainerRecord { pod_uid, state });
+        }
+        snapshot
     }
 
     /// Returns the events that explain the difference between this snapshot and `new`.
     pub(super) fn diff(&self, new: &Self) -> Vec<RuntimeEvent> {
-        let sandbox = |id: &String, uid: &String| RuntimeEvent {
-            pod_uid: uid.clone(),
-            kind: RuntimeEventKind::SandboxChanged(SandboxId(id.clone())),
-        };
-        let changed = new.sandboxes.iter().filter(|(id, now)| self.sandboxes.get(*id) != Some(now));
-        let gone = self.sandboxes.iter().filter(|(id, _)| !new.sandboxes.contains_key(*id));
-        let mut events: Vec<_> = changed.chain(gone).map(|(id, (uid, _))| sandbox(id, uid)).collect();
-        for (id, (uid, state)) in &new.containers {
-            let before = self.containers.get(id).map(|(_, state)| *state);
-            events.extend(
-                transition_events(before, *state, id).map(|kind| RuntimeEvent { pod_uid: uid.clone(), kind }),
-            );
+        let mut events = Vec::new();
+
+        let changed = new.sandboxes.iter().filter(|(id, sandbox)| self.sandboxes.get(*id) != Some(sandbox));
+        let removed = self.sandboxes.iter().filter(|(id, _)| !new.sandboxes.contains_key(*id));
+        for (id, sandbox) in changed.chain(removed) {
+            let kind = RuntimeEventKind::SandboxChanged(SandboxId(id.clone()));
+            events.push(RuntimeEvent { pod_uid: sandbox.pod_uid.clone(), kind });
         }
-        for (id, (uid, _)) in &self.containers {
+
+        for (id, container) in &new.containers {
+            let old_state = self.containers.get(id).map(|old| old.state);
+            if old_state == Some(container.state) {
+                continue;
+            }
+            if old_state.is_none() {
+                events.push(container.event(RuntimeEventKind::ContainerCreated(ContainerId(id.clone()))));
+            }
+            match container.state {
+                ContainerState::Created => {}
+                ContainerState::Running => {
+                    events.push(container.event(RuntimeEventKind::ContainerStarted(ContainerId(id.clone()))));
+                }
+                ContainerState::Exited | ContainerState::Unknown => {
+                    events.push(container.event(RuntimeEventKind::ContainerExited(ContainerId(id.clone()))));
+                }
+            }
+        }
+
+        for (id, container) in &self.containers {
             if !new.containers.contains_key(id) {
-                let kind = RuntimeEventKind::ContainerRemoved(ContainerId(id.clone()));
-                events.push(RuntimeEvent { pod_uid: uid.clone(), kind });
+                events.push(container.event(RuntimeEventKind::ContainerRemoved(ContainerId(id.clone()))));
             }
         }
         events
@@ -127,25 +164,56 @@ impl RuntimeSnapshot {
     pub(super) fn apply(&mut self, event: &v1::ContainerEventResponse) -> Vec<RuntimeEvent> {
         let id = event.container_id.clone();
         let sandbox = event.pod_sandbox_status.clone().unwrap_or_default();
-        let ready = sandbox.state() == v1::PodSandboxState::SandboxReady;
-        let deleted = event.container_event_type() == v1::ContainerEventType::ContainerDeletedEvent;
-        let before = Self {
-            sandboxes: self.sandboxes.remove_entry(&id).into_iter().collect(),
-            containers: self.containers.remove_entry(&id).into_iter().collect(),
+
+        // The event concerns one object, so only that object is diffed. CRI reports a sandbox like a container,
+        // with the sandbox's ID as the container ID.
+        let before = self.take(&id);
+        let is_sandbox = id == sandbox.id || !before.sandboxes.is_empty();
+        let is_ready = sandbox.state() == v1::PodSandboxState::SandboxReady;
+        let pod_uid = match sandbox.metadata {
+            Some(metadata) => metadata.uid,
+            None => before.pod_uid(&id).unwrap_or_default().to_owned(),
         };
-        let cached_uid = before.sandboxes.values().map(|(uid, _)| uid);
-        let cached_uid = cached_uid.chain(before.containers.values().map(|(uid, _)| uid)).next().cloned();
-        let uid = sandbox.metadata.map(|metadata| metadata.uid).or(cached_uid).unwrap_or_default();
+
         let mut after = Self::default();
-        match (id == sandbox.id || !before.sandboxes.is_empty(), deleted) {
-            (_, true) => {}
-            (true, false) => drop(after.sandboxes.insert(id, (uid, ready))),
-            (false, false) => drop(after.containers.insert(id, (uid, state_from_event(event)))),
+        if event.container_event_type() != v1::ContainerEventType::ContainerDeletedEvent {
+            if is_sandbox {
+                after.sandboxes.insert(id, SandboxRecord { pod_uid, is_ready });
+            } else {
+                after.containers.insert(id, ContainerRecord { pod_uid, state: state_from_event(event) });
+            }
         }
+
         let events = before.diff(&after);
         self.sandboxes.append(&mut after.sandboxes);
         self.containers.append(&mut after.containers);
         events
+    }
+
+    /// Moves the sandbox or container with this ID into a snapshot of its own.
+    fn take(&mut self, id: &str) -> Self {
+        let mut taken = Self::default();
+        if let Some((id, sandbox)) = self.sandboxes.remove_entry(id) {
+            taken.sandboxes.insert(id, sandbox);
+        }
+        if let Some((id, container)) = self.containers.remove_entry(id) {
+            taken.containers.insert(id, container);
+        }
+        taken
+    }
+
+    /// Returns the pod UID of the sandbox or container with this ID.
+    fn pod_uid(&self, id: &str) -> Option<&str> {
+        if let Some(sandbox) = self.sandboxes.get(id) {
+            return Some(sandbox.pod_uid.as_str());
+        }
+        self.containers.get(id).map(|container| container.pod_uid.as_str())
+    }
+}
+
+impl ContainerRecord {
+    fn event(&self, kind: RuntimeEventKind) -> RuntimeEvent {
+        RuntimeEvent { pod_uid: self.pod_uid.clone(), kind }
     }
 }
 
@@ -155,21 +223,4 @@ fn state_from_event(event: &v1::ContainerEventResponse) -> ContainerState {
         v1::ContainerEventType::ContainerStartedEvent => ContainerState::Running,
         _ => ContainerState::Exited,
     }
-}
-
-/// Returns the lifecycle events that take a container from one state to another.
-fn transition_events(
-    before: Option<ContainerState>,
-    now: ContainerState,
-    id: &str,
-) -> impl Iterator<Item = RuntimeEventKind> {
-    let id = || ContainerId(id.to_owned());
-    let created = before.is_none().then(|| RuntimeEventKind::ContainerCreated(id()));
-    let step = match now {
-        _ if before == Some(now) => None,
-        ContainerState::Created => None,
-        ContainerState::Running => Some(RuntimeEventKind::ContainerStarted(id())),
-        ContainerState::Exited | ContainerState::Unknown => Some(RuntimeEventKind::ContainerExited(id())),
-    };
-    created.into_iter().chain(step)
 }

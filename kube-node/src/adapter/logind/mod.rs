@@ -22,13 +22,23 @@ use crate::{
     seam::{ShutdownEvent, ShutdownHold, ShutdownSource},
 };
 
-/// A D-Bus service name, object path and interface.
-type DbusTarget = [&'static str; 3];
+/// The address of an interface on D-Bus.
+struct DbusTarget {
+    service: &'static str,
+    path: &'static str,
+    interface: &'static str,
+}
 
-const LOGIND: DbusTarget =
-    ["org.freedesktop.login1", "/org/freedesktop/login1", "org.freedesktop.login1.Manager"];
-const SYSTEMD: DbusTarget =
-    ["org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager"];
+const LOGIND: DbusTarget = DbusTarget {
+    service: "org.freedesktop.login1",
+    path: "/org/freedesktop/login1",
+    interface: "org.freedesktop.login1.Manager",
+};
+const SYSTEMD: DbusTarget = DbusTarget {
+    service: "org.freedesktop.systemd1",
+    path: "/org/freedesktop/systemd1",
+    interface: "org.freedesktop.systemd1.Manager",
+};
 /// `SIGHUP`, which makes logind reload its configuration.
 const SIGHUP: i32 = 1;
 /// The delays in milliseconds between checks that logind has reloaded its configuration.
@@ -64,8 +74,10 @@ impl ShutdownSource for Logind {
         let stream = UnixStream::connect(&self.bus).await.map_err(Error::io(action()))?;
         let stream = stream.into_std().map_err(Error::io(action()))?;
         let bus = connection::Builder::unix_stream(stream).build().await.map_err(unavailable)?;
+
         let logind = manager_proxy(&bus, LOGIND).await?;
         self.raise_inhibit_delay(needed, &bus, &logind).await?;
+
         // Subscribe before taking the inhibitor lock, so that no shutdown waits on the lock unnoticed.
         let signals = logind.receive_signal("PrepareForShutdown").await.map_err(unavailable)?;
         let lock = Some(inhibit(&logind).await?);
@@ -93,17 +105,21 @@ impl Logind {
         if inhibit_delay_max(logind).await? >= needed {
             return Ok(());
         }
+
         let dir = self.settings.clone();
         blocking(move || drop_in::write(&dir, needed)).await?;
+
+        // The call only sends the signal, so poll until the reload has taken effect.
         let systemd = manager_proxy(bus, SYSTEMD).await?;
-        let result = systemd.call::<_, _, ()>("KillUnit", &("systemd-logind.service", "all", SIGHUP)).await;
-        result.map_err(unavailable)?;
+        let args = ("systemd-logind.service", "all", SIGHUP);
+        systemd.call::<_, _, ()>("KillUnit", &args).await.map_err(unavailable)?;
         for delay in RELOAD_POLL_DELAYS_MS {
             tokio::time::sleep(Duration::from_millis(delay)).await;
             if inhibit_delay_max(logind).await? >= needed {
                 return Ok(());
             }
         }
+
         // Continue even if `InhibitDelayMaxSec` stays too low: a shorter shutdown delay still lets some pods
         // terminate gracefully.
         let max_delay = inhibit_delay_max(logind).await?;
@@ -120,10 +136,15 @@ fn unavailable(error: zbus::Error) -> Error {
     Error::Unavailable { what: "logind", reason: error.to_string() }
 }
 
-async fn manager_proxy(bus: &Connection, [service, path, interface]: DbusTarget) -> Result<Proxy<'static>> {
-    let proxy =
-        proxy::Builder::<Proxy<'static>>::new(bus).destination(service).path(path).interface(interface);
-    proxy.cache_properties(CacheProperties::No).build().await.map_err(unavailable)
+async fn manager_proxy(bus: &Connection, target: DbusTarget) -> Result<Proxy<'static>> {
+    proxy::Builder::<Proxy<'static>>::new(bus)
+        .destination(target.service)
+        .path(target.path)
+        .interface(target.interface)
+        .cache_properties(CacheProperties::No)
+        .build()
+        .await
+        .map_err(unavailable)
 }
 
 /// Returns the maximum time for which logind delays a shutdown.
@@ -137,19 +158,22 @@ async fn inhibit(logind: &Proxy<'_>) -> Result<OwnedFd> {
     logind.call("Inhibit", &args).await.map_err(unavailable)
 }
 
+/// Turns logind's `PrepareForShutdown` signals into shutdown events.
 struct ShutdownWatch {
     logind: Proxy<'static>,
     signals: SignalStream<'static>,
+    /// The inhibitor lock. It is handed to the kubelet when a shutdown begins.
     lock: Option<OwnedFd>,
 }
 
 impl ShutdownWatch {
     async fn next(mut self) -> Option<(ShutdownEvent, Self)> {
         loop {
+            // The signal's argument is true when a shutdown begins, and false when it is cancelled.
             let signal = self.signals.next().await?;
             match signal.body().deserialize::<bool>() {
                 Ok(true) => {
-                    let hold = self.lock.take().map(ShutdownHold::new).unwrap_or_default();
+                    let hold = self.lock.take().map_or_default(ShutdownHold::new);
                     return Some((ShutdownEvent::Begins(hold), self));
                 }
                 Ok(false) => {
@@ -158,7 +182,7 @@ impl ShutdownWatch {
                     self.lock = Some(inhibit(&self.logind).await.ok()?);
                     return Some((ShutdownEvent::CalledOff, self));
                 }
-                Err(error) => tracing::warn!(%error, "failed to parse a shutdown signal from logind"),
+                Err(error) => tracing::warn!(%error, "ignoring a malformed shutdown signal from logind"),
             }
         }
     }

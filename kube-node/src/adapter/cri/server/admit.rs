@@ -3,39 +3,46 @@
 
 use kube_node_host::kernel;
 
-use crate::pod::isolation::{check_runtime_enforces, check_selinux, first_set};
+use crate::Result;
+use crate::pod::isolation::{
+    check_runtime_enforces, check_seccomp, check_selinux, first_set, require_apparmor, unsupported_feature,
+};
 use crate::seam::{ContainerConfig, ContainerSecurity, RuntimeCapabilities, SandboxConfig, SecurityProfile};
-use crate::{Error, Result};
 
+/// Fails on the first feature that a sandbox requests and the runtime lacks.
 pub(super) fn sandbox(config: &SandboxConfig, supported: &RuntimeCapabilities) -> Result<()> {
-    check([
-        ("runtime handlers", !config.runtime_handler.is_empty(), supported.handlers.is_some()),
-        ("user namespaces", config.linux.user_namespace.is_some(), supported.user_namespaces),
-    ])
+    if !config.runtime_handler.is_empty() && supported.handlers.is_none() {
+        return Err(unsupported_feature("runtime handlers"));
+    }
+    if config.linux.user_namespace.is_some() && !supported.user_namespaces {
+        return Err(unsupported_feature("user namespaces"));
+    }
+    Ok(())
 }
 
+/// Fails on the first feature that a container requests and the runtime lacks.
 pub(super) fn container(config: &ContainerConfig, supported: &RuntimeCapabilities) -> Result<()> {
     let security = &config.linux.security;
-    let mounts = &config.mounts;
-    let is_confined = |profile| profile != &SecurityProfile::Unconfined;
     check_selinux(security, supported, kernel::has_selinux)?;
     check_runtime_enforces(&config.linux, non_root_field(security), supported)?;
-    check([
-        ("seccomp profiles", is_confined(&security.seccomp) && !security.privileged, supported.seccomp),
-        (
-            "AppArmor profiles",
-            is_confined(&security.apparmor) && !security.apparmor_optional,
-            supported.apparmor,
-        ),
-        ("supplementalGroupsPolicy Strict", security.strict_groups, supported.strict_groups),
-        (
-            "recursive read-only mounts",
-            mounts.iter().any(|mount| mount.recursive_read_only),
-            supported.recursive_read_only,
-        ),
-        ("image volumes", mounts.iter().any(|mount| mount.image.is_some()), supported.image_volumes),
-        ("CDI devices", !config.cdi_devices.is_empty(), supported.cdi_devices),
-    ])
+    check_seccomp(security, supported)?;
+    if security.apparmor != SecurityProfile::Unconfined && !security.apparmor_optional {
+        require_apparmor(supported)?;
+    }
+    if security.strict_groups && !supported.strict_groups {
+        return Err(unsupported_feature("supplementalGroupsPolicy Strict"));
+    }
+
+    if config.mounts.iter().any(|mount| mount.recursive_read_only) && !supported.recursive_read_only {
+        return Err(unsupported_feature("recursive read-only mounts"));
+    }
+    if config.mounts.iter().any(|mount| mount.image.is_some()) && !supported.image_volumes {
+        return Err(unsupported_feature("image volumes"));
+    }
+    if !config.cdi_devices.is_empty() && !supported.cdi_devices {
+        return Err(unsupported_feature("CDI devices"));
+    }
+    Ok(())
 }
 
 /// Returns the first field that asks for a user or a group. A kubelet sends the image's user for a pod that names
@@ -47,15 +54,6 @@ fn non_root_field(security: &ContainerSecurity) -> Option<&'static str> {
         ("runAsGroup", security.run_as_group.is_some_and(|gid| gid != 0)),
         ("supplementalGroups", !security.supplemental_groups.is_empty()),
     ])
-}
-
-/// Fails on the first feature that is requested but unsupported. Each tuple is
-/// `(name, is_requested, is_supported)`.
-fn check<const N: usize>(features: [(&str, bool, bool); N]) -> Result<()> {
-    match features.into_iter().find(|(_, is_requested, is_supported)| *is_requested && !is_supported) {
-        Some((feature, ..)) => Err(Error::Invalid(format!("the runtime does not support {feature}"))),
-        None => Ok(()),
-    }
 }
 
 #[cfg(test)]

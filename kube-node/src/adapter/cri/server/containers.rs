@@ -1,6 +1,7 @@
 //! Handlers for the CRI container RPCs.
 
-use std::io::ErrorKind;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use cri_client::v1;
@@ -10,6 +11,7 @@ use super::{CriService, admit, parse, report};
 use crate::{
     Error, Result,
     adapter::cri::container,
+    host::blocking::blocking,
     seam::{
         ContainerConfig, ContainerFilter, ContainerStatus, ImageRef, ImageStatus, Mount, NamespaceMode,
         SandboxConfig, SandboxId,
@@ -24,12 +26,14 @@ impl CriService {
         let sandbox = self.sandbox(&request.pod_sandbox_id).await?.id;
         let pod = self.sandbox_config(&sandbox, request.sandbox_config).await?;
         let mut config = parse::container(request.config.unwrap_or_default(), &pod)?;
-        admit::container(&config, &self.runtime.capabilities(&pod.runtime_handler).await?)?;
+
+        let capabilities = self.runtime.capabilities(&pod.runtime_handler).await?;
+        admit::container(&config, &capabilities)?;
         self.resolve_references(&mut config).await?;
+
         let _lock = self.locks.lock(&sandbox.0).await;
-        Ok(v1::CreateContainerResponse {
-            container_id: self.runtime.create_container(&sandbox, &config, &pod).await?.0,
-        })
+        let id = self.runtime.create_container(&sandbox, &config, &pod).await?;
+        Ok(v1::CreateContainerResponse { container_id: id.0 })
     }
 
     /// Returns a sandbox's configuration from the runtime, falling back to the copy in the client's request.
@@ -38,14 +42,11 @@ impl CriService {
         id: &SandboxId,
         from_request: Option<v1::PodSandboxConfig>,
     ) -> Result<SandboxConfig> {
-        match self.runtime.inspect_sandbox(id).await? {
-            Some(config) => Ok(config),
-            None => parse::sandbox(
-                from_request.unwrap_or_default(),
-                String::new(),
-                self.runtime.capabilities("").await?.cgroups,
-            ),
+        if let Some(config) = self.runtime.inspect_sandbox(id).await? {
+            return Ok(config);
         }
+        let cgroup_driver = self.runtime.capabilities("").await?.cgroups;
+        parse::sandbox(from_request.unwrap_or_default(), String::new(), cgroup_driver)
     }
 
     /// Resolves image and container references to IDs, and symlinks in host paths.
@@ -145,7 +146,9 @@ impl CriService {
         let images = self.runtime.images().list().await?;
         let mut statuses = Vec::new();
         for container in self.containers_of(sandbox).await? {
-            statuses.extend(optional(self.build_container_status(container, &images).await)?);
+            if let Some(status) = optional(self.build_container_status(container, &images).await)? {
+                statuses.push(status);
+            }
         }
         Ok(statuses)
     }
@@ -186,12 +189,16 @@ impl CriService {
 async fn resolve_host_path(mount: &mut Mount) -> Result<()> {
     let path = mount.host_path.clone();
     let context = format!("resolve the host path {}", path.display());
-    let resolve = move || match path.canonicalize() {
-        Err(error) if error.kind() == ErrorKind::NotFound => {
-            std::fs::create_dir_all(&path).and_then(|()| path.canonicalize())
+    mount.host_path = blocking(move || canonicalize_or_create(&path).map_err(Error::io(context))).await?;
+    Ok(())
+}
+
+fn canonicalize_or_create(path: &Path) -> io::Result<PathBuf> {
+    match path.canonicalize() {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            std::fs::create_dir_all(path)?;
+            path.canonicalize()
         }
         resolved => resolved,
-    };
-    mount.host_path = crate::host::blocking::blocking(move || resolve().map_err(Error::io(context))).await?;
-    Ok(())
+    }
 }

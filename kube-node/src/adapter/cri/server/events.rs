@@ -15,19 +15,13 @@ impl CriService {
     /// lost, and clients relist when they reconnect.
     pub(super) fn events(self: Arc<Self>) -> BoxStream<'static, Result<v1::ContainerEventResponse>> {
         let events = self.runtime.events();
-        let describe = move |event| {
-            let service = self.clone();
-            async move { service.event(event).await }
-        };
-        events.then(describe).boxed()
+        events.then(move |event| Arc::clone(&self).event_response(event)).boxed()
     }
 
-    async fn event(
-        &self,
-        RuntimeEvent { pod_uid, kind }: RuntimeEvent,
-    ) -> Result<v1::ContainerEventResponse> {
+    /// Converts an event to CRI, which sends the statuses of the sandbox and its containers along with it.
+    async fn event_response(self: Arc<Self>, event: RuntimeEvent) -> Result<v1::ContainerEventResponse> {
         let created_at = report::unix_nanos(self.clock.now());
-        let (id, event_type) = match kind {
+        let (id, container_event_type) = match event.kind {
             Kind::ContainerCreated(id) => (id.0, Some(Type::ContainerCreatedEvent)),
             Kind::ContainerStarted(id) => (id.0, Some(Type::ContainerStartedEvent)),
             Kind::ContainerExited(id) => (id.0, Some(Type::ContainerStoppedEvent)),
@@ -35,18 +29,18 @@ impl CriService {
             Kind::SandboxChanged(id) => (id.0, None),
             _ => return Err(Error::Unavailable { what: "event stream", reason: "events were lost".into() }),
         };
-        let sandbox = match event_type {
-            Some(_) => self.container_sandbox(&id, &pod_uid).await?,
-            None => optional(self.sandbox(&id).await)?,
+
+        let sandbox = if container_event_type.is_some() {
+            self.container_sandbox(&id, &event.pod_uid).await?
+        } else {
+            optional(self.sandbox(&id).await)?
         };
-        let event_type = event_type.unwrap_or(match sandbox.as_ref().map(|sandbox| sandbox.state) {
-            Some(SandboxState::Ready) => Type::ContainerStartedEvent,
-            Some(SandboxState::NotReady) => Type::ContainerStoppedEvent,
-            None => Type::ContainerDeletedEvent,
-        });
+        let event_type = container_event_type.unwrap_or_else(|| sandbox_event_type(sandbox.as_ref()));
+
         // Clients need the pod UID even if the sandbox has been removed.
         let mut sandbox = sandbox.unwrap_or_default();
-        sandbox.pod.uid = pod_uid;
+        sandbox.pod.uid = event.pod_uid;
+
         let config = optional(self.runtime.inspect_sandbox(&sandbox.id).await)?.flatten();
         Ok(v1::ContainerEventResponse {
             container_id: id,
@@ -59,11 +53,20 @@ impl CriService {
 
     /// Returns a container's sandbox, or the pod's newest sandbox if the container has been removed.
     async fn container_sandbox(&self, container: &str, pod_uid: &str) -> Result<Option<SandboxStatus>> {
-        let sandbox_id = optional(self.container(container).await)?.map(|container| container.sandbox);
-        let found = self
-            .runtime
-            .sandboxes(&SandboxFilter { id: sandbox_id, ..SandboxFilter::of_pod(pod_uid) })
-            .await?;
-        Ok(found.into_iter().max_by_key(|sandbox| sandbox.attempt))
+        let container = optional(self.container(container).await)?;
+        let sandbox_id = container.map(|container| container.sandbox);
+        let filter = SandboxFilter { id: sandbox_id, ..SandboxFilter::of_pod(pod_uid) };
+
+        let sandboxes = self.runtime.sandboxes(&filter).await?;
+        Ok(sandboxes.into_iter().max_by_key(|sandbox| sandbox.attempt))
+    }
+}
+
+/// Derives the type of a sandbox's event from its current state, since the runtime only reports that it changed.
+fn sandbox_event_type(sandbox: Option<&SandboxStatus>) -> Type {
+    match sandbox.map(|sandbox| sandbox.state) {
+        Some(SandboxState::Ready) => Type::ContainerStartedEvent,
+        Some(SandboxState::NotReady) => Type::ContainerStoppedEvent,
+        None => Type::ContainerDeletedEvent,
     }
 }

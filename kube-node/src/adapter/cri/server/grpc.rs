@@ -32,6 +32,7 @@ const UNCANCELLABLE_RPCS: [&str; 7] = [
     "RemoveContainer",
 ];
 
+/// Defines `unary`, which decodes a request, calls the handler for its path and encodes the response.
 macro_rules! rpcs {
     ($($service:ident { $($name:ident => $method:ident,)* })*) => {
         async fn unary(service: &CriService, path: &str, message: Bytes) -> Result<Bytes, Status> {
@@ -104,17 +105,25 @@ impl CriService {
         if path == EVENTS_PATH {
             return Ok(self.events().map_ok(|event| event.encode_to_vec().into()).map_err(status).boxed());
         }
+
         let message = if path == CREATE_CONTAINER_PATH { binary_env::sanitize(message) } else { message };
         let is_uncancellable = path.rsplit('/').next().is_some_and(|name| UNCANCELLABLE_RPCS.contains(&name));
-        let reply = async move {
-            let reply = unary(&self, &path, message).await;
-            reply.inspect_err(|status| tracing::debug!(path, error = status.message(), "CRI call failed"))
-        };
-        let reply = match is_uncancellable {
-            true => tokio::spawn(reply).await.map_err(|error| Status::internal(error.to_string()))??,
-            false => reply.await?,
+        let call = self.call_unary(path, message);
+        let reply = if is_uncancellable {
+            // A task of its own keeps running when the client disconnects and this future is dropped.
+            tokio::spawn(call).await.map_err(|error| Status::internal(error.to_string()))??
+        } else {
+            call.await?
         };
         Ok(stream::iter([Ok(reply)]).boxed())
+    }
+
+    async fn call_unary(self: Arc<Self>, path: String, message: Bytes) -> Result<Bytes, Status> {
+        let reply = unary(&self, &path, message).await;
+        if let Err(status) = &reply {
+            tracing::debug!(path, error = status.message(), "CRI call failed");
+        }
+        reply
     }
 }
 

@@ -11,9 +11,11 @@ use crate::{Error, Result};
 
 impl CriService {
     pub(super) async fn list_images(&self, request: v1::ListImagesRequest) -> Result<v1::ListImagesResponse> {
-        let images = match request.filter.and_then(|filter| filter.image).unwrap_or_default().image.as_str() {
-            "" => self.runtime.images().list().await?,
-            name => self.runtime.images().status(name).await?.into_iter().collect(),
+        let name = request.filter.and_then(|filter| filter.image).unwrap_or_default().image;
+        let images = if name.is_empty() {
+            self.runtime.images().list().await?
+        } else {
+            self.runtime.images().status(&name).await?.into_iter().collect()
         };
         Ok(v1::ListImagesResponse { images: images.into_iter().map(image).collect() })
     }
@@ -22,18 +24,21 @@ impl CriService {
         &self,
         request: v1::ImageStatusRequest,
     ) -> Result<v1::ImageStatusResponse> {
-        let found = self.runtime.images().status(&parse::image(request.image)?.0).await?;
+        let name = parse::image(request.image)?.reference;
+        let found = self.runtime.images().status(&name).await?;
         Ok(v1::ImageStatusResponse { image: found.map(image), ..Default::default() })
     }
 
     pub(super) async fn pull_image(&self, request: v1::PullImageRequest) -> Result<v1::PullImageResponse> {
-        let name = parse::image(request.image)?.0;
-        let auth = request.auth.map(auth).transpose()?.flatten();
-        match self.runtime.images().pull(&name, auth.as_ref()).await {
+        let name = parse::image(request.image)?.reference;
+        let credentials = auth(request.auth.unwrap_or_default())?;
+
+        match self.runtime.images().pull(&name, credentials.as_ref()).await {
+            Ok(image_ref) => Ok(v1::PullImageResponse { image_ref }),
             // Report an unavailable registry as a failed pull, since the gRPC status `Unavailable` would tell
             // the client that the runtime itself is down.
             Err(error @ Error::Unavailable { .. }) => Err(Error::Failed(error.to_string())),
-            pulled => Ok(v1::PullImageResponse { image_ref: pulled? }),
+            Err(error) => Err(error),
         }
     }
 
@@ -41,11 +46,9 @@ impl CriService {
         &self,
         request: v1::RemoveImageRequest,
     ) -> Result<v1::RemoveImageResponse> {
-        self.runtime
-            .images()
-            .remove(&parse::image(request.image)?.0)
-            .await
-            .map(|()| v1::RemoveImageResponse {})
+        let name = parse::image(request.image)?.reference;
+        self.runtime.images().remove(&name).await?;
+        Ok(v1::RemoveImageResponse {})
     }
 
     pub(super) async fn image_fs_info(&self, _: v1::ImageFsInfoRequest) -> Result<v1::ImageFsInfoResponse> {
@@ -87,11 +90,13 @@ fn auth(from: v1::AuthConfig) -> Result<Option<RegistryAuth>> {
     let v1::AuthConfig { mut username, mut password, auth, identity_token, registry_token, .. } = from;
     if username.is_empty() && !auth.is_empty() {
         let decoded = BASE64_STANDARD.decode(auth).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-        let pair = decoded.as_deref().and_then(|text| text.split_once(':'));
-        let pair = pair.ok_or_else(|| Error::Invalid("auth is not USERNAME:PASSWORD in base64".into()))?;
-        username = pair.0.to_owned();
-        password = pair.1.to_owned();
+        let Some((user, secret)) = decoded.as_deref().and_then(|text| text.split_once(':')) else {
+            return Err(Error::Invalid("auth is not USERNAME:PASSWORD in base64".into()));
+        };
+        username = user.to_owned();
+        password = secret.to_owned();
     }
+
     let auth = RegistryAuth { username, password, identity_token, registry_token };
     Ok((auth != RegistryAuth::default()).then_some(auth))
 }

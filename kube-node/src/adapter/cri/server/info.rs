@@ -69,24 +69,29 @@ impl CriService {
         let pod_cidr =
             request.runtime_config.and_then(|config| config.network_config).unwrap_or_default().pod_cidr;
         // CRI specifies that an empty pod CIDR is ignored.
-        if !pod_cidr.is_empty() {
-            let _lock = self.locks.lock("").await;
-            self.set_pod_cidrs(&pod_cidr).await?;
-            if let Some(file) = &self.pod_cidr_file {
-                replace(file, pod_cidr.as_bytes()).map_err(Error::io(format!("write {}", file.display())))?;
-            }
+        if pod_cidr.is_empty() {
+            return Ok(v1::UpdateRuntimeConfigResponse {});
+        }
+
+        let _lock = self.pod_cidr_lock.lock().await;
+        self.set_pod_cidrs(&pod_cidr).await?;
+        if let Some(file) = &self.pod_cidr_file {
+            replace(file, pod_cidr.as_bytes()).map_err(Error::io(format!("write {}", file.display())))?;
         }
         Ok(v1::UpdateRuntimeConfigResponse {})
     }
 
+    /// Passes the pod CIDRs that an earlier server persisted to the runtime.
     pub(super) async fn restore_pod_cidrs(&self) -> Result<()> {
         let Some(file) = &self.pod_cidr_file else { return Ok(()) };
         match tokio::fs::read_to_string(file).await {
+            Ok(saved) => self.set_pod_cidrs(&saved).await,
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            saved => self.set_pod_cidrs(&saved.map_err(Error::io(format!("read {}", file.display())))?).await,
+            Err(error) => Err(Error::io(format!("read {}", file.display()))(error)),
         }
     }
 
+    /// Passes a comma-separated list of pod CIDRs to the runtime.
     async fn set_pod_cidrs(&self, list: &str) -> Result<()> {
         let cidrs = list.split(',').map(|cidr| cidr.trim().parse()).collect::<Result<Vec<_>, _>>();
         let cidrs = cidrs.map_err(|error| Error::Invalid(format!("pod CIDR {list:?}: {error}")))?;
@@ -94,9 +99,12 @@ impl CriService {
     }
 }
 
+/// Builds a runtime condition. Only a false one has a reason and a message.
 fn condition(kind: &str, status: bool, info: &RuntimeInfo) -> v1::RuntimeCondition {
-    let unless_ready = |text: &String| if status { String::new() } else { text.clone() };
-    let reason = unless_ready(&info.reason);
-    let message = unless_ready(&info.message);
-    v1::RuntimeCondition { r#type: kind.to_owned(), status, reason, message }
+    let mut condition = v1::RuntimeCondition { r#type: kind.to_owned(), status, ..Default::default() };
+    if !status {
+        condition.reason = info.reason.clone();
+        condition.message = info.message.clone();
+    }
+    condition
 }

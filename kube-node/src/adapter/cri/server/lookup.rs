@@ -50,10 +50,14 @@ fn has_prefix_length(query: &str) -> bool {
 }
 
 fn matches_id(query: &str, id: &str) -> bool {
-    let is_hash = || id.len() == FULL_ID_LEN && id.bytes().all(|byte| byte.is_ascii_hexdigit());
-    query == id || (has_prefix_length(query) && id.starts_with(query) && is_hash())
+    query == id || (has_prefix_length(query) && id.starts_with(query) && is_hex_id(id))
 }
 
+fn is_hex_id(id: &str) -> bool {
+    id.len() == FULL_ID_LEN && id.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// Returns the only candidate whose ID matches `query`.
 fn find_unique<T>(kind: &'static str, query: &str, candidates: Vec<T>, id: fn(&T) -> &str) -> Result<T> {
     let mut matching = candidates.into_iter().filter(|item| matches_id(query, id(item)));
     match (matching.next(), matching.next()) {

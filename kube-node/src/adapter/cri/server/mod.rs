@@ -6,7 +6,7 @@
 //! | `sandboxes`, `containers`, `sessions`, `stats`, `events`, `images`, `info` | the RPC handlers |
 //! | `parse`, `report` | convert CRI messages to and from the `Runtime` trait's types |
 //! | `admit` | rejects features that the runtime does not support |
-//! | `lookup`, `locks` | look up objects by ID or prefix; serialize mutations per pod |
+//! | `lookup` | looks up objects by ID or prefix |
 
 mod admit;
 mod binary_env;
@@ -15,7 +15,6 @@ mod events;
 mod grpc;
 mod images;
 mod info;
-mod locks;
 mod lookup;
 mod parse;
 mod report;
@@ -30,7 +29,7 @@ use futures::future::BoxFuture;
 use tokio::net::{TcpListener, UnixListener};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Clock, Error, Result, api::server::StreamingServer, seam::Runtime};
+use crate::{Clock, Error, Result, api::server::StreamingServer, host::locks::KeyedLocks, seam::Runtime};
 
 /// Serves a [`Runtime`] and its images over CRI v1, for `crictl` or any kubelet.
 ///
@@ -87,8 +86,12 @@ struct CriService {
     clock: Clock,
     image_dir: PathBuf,
     pod_cidr_file: Option<PathBuf>,
+    /// Held while the pod CIDRs are updated, so that the runtime and the file end up with the same ones.
+    pod_cidr_lock: tokio::sync::Mutex<()>,
     streaming: Arc<StreamingServer>,
-    locks: locks::KeyedMutex,
+    /// Serializes mutating RPCs: those on sandboxes by pod UID, and those on containers by sandbox ID. A runtime
+    /// may rely on that, and a client that retries after a timeout sends overlapping requests.
+    locks: KeyedLocks<String>,
 }
 
 impl CriServer {
@@ -134,12 +137,15 @@ impl CriServer {
                 clock,
                 image_dir,
                 pod_cidr_file,
+                pod_cidr_lock: tokio::sync::Mutex::default(),
                 streaming,
-                locks: Default::default(),
+                locks: KeyedLocks::default(),
             });
+
             if let Err(error) = service.restore_pod_cidrs().await {
-                tracing::warn!(%error, "failed to restore the pod CIDRs");
+                tracing::warn!(%error, "failed to restore the pod CIDRs; waiting for the kubelet to send them");
             }
+
             let calls =
                 crate::host::rpc::serve(socket, move |request| service.clone().handle_request(request));
             shutdown.run_until_cancelled(futures::future::join(calls, sessions)).await;

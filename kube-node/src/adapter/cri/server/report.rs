@@ -23,8 +23,14 @@ pub(super) fn uint64_value(value: u64) -> Option<v1::UInt64Value> {
 
 /// Builds the verbose `info` map that `crictl inspect` shows next to the status. Its values are JSON.
 pub(super) fn info(config: Option<&impl Serialize>) -> HashMap<String, String> {
-    let json = config.and_then(|config| serde_json::to_string(config).ok());
-    json.map(|json| ("info".to_owned(), format!("{{\"config\":{json}}}"))).into_iter().collect()
+    let mut info = HashMap::new();
+    // The map is only a debugging aid, so a configuration that cannot be serialized is left out.
+    if let Some(config) = config
+        && let Ok(json) = serde_json::to_string(config)
+    {
+        info.insert("info".to_owned(), format!("{{\"config\":{json}}}"));
+    }
+    info
 }
 
 pub(super) fn sandbox_state(state: SandboxState) -> v1::PodSandboxState {
@@ -113,10 +119,6 @@ pub(super) fn container_status(
     mounts: &[Mount],
     resources: Option<&Resources>,
 ) -> v1::ContainerStatus {
-    let signal = from
-        .annotations
-        .get(STOP_SIGNAL_ANNOTATION)
-        .map(|name| name.replace('+', "PLUS").replace('-', "MINUS"));
     let details = v1::ContainerStatus {
         started_at: from.started_at.map_or(0, unix_nanos),
         finished_at: from.finished_at.map_or(0, unix_nanos),
@@ -127,33 +129,30 @@ pub(super) fn container_status(
         log_path: from.log_path.to_string_lossy().into_owned(),
         resources: resources
             .map(|all| v1::ContainerResources { linux: Some(linux::resources(all)), windows: None }),
-        stop_signal: signal.and_then(|name| v1::Signal::from_str_name(&name)).unwrap_or_default().into(),
+        stop_signal: stop_signal(&from).unwrap_or_default().into(),
         ..Default::default()
     };
-    let v1::Container {
-        id,
-        metadata,
-        image,
-        image_ref,
-        image_id,
-        state,
-        created_at,
-        labels,
-        annotations,
-        ..
-    } = container(from, images);
+
+    // The remaining fields are the same as in `ListContainers`.
+    let listed = container(from, images);
     v1::ContainerStatus {
-        id,
-        metadata,
-        image,
-        image_ref,
-        image_id,
-        state,
-        created_at,
-        labels,
-        annotations,
+        id: listed.id,
+        metadata: listed.metadata,
+        image: listed.image,
+        image_ref: listed.image_ref,
+        image_id: listed.image_id,
+        state: listed.state,
+        created_at: listed.created_at,
+        labels: listed.labels,
+        annotations: listed.annotations,
         ..details
     }
+}
+
+/// Returns the stop signal that a container was created with. CRI spells `SIGRTMIN+1` as `SIGRTMINPLUS1`.
+fn stop_signal(container: &ContainerStatus) -> Option<v1::Signal> {
+    let name = container.annotations.get(STOP_SIGNAL_ANNOTATION)?;
+    v1::Signal::from_str_name(&name.replace('+', "PLUS").replace('-', "MINUS"))
 }
 
 pub(super) fn user(from: ContainerUser) -> v1::ContainerUser {

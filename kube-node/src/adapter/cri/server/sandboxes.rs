@@ -19,16 +19,18 @@ impl CriService {
             capabilities.cgroups,
         )?;
         admit::sandbox(&config, &capabilities)?;
-        let _lock = self.locks.lock(&config.pod.uid).await;
+
         // A kubelet retries after a timeout, and the retry must not create a second sandbox.
+        let _lock = self.locks.lock(&config.pod.uid).await;
         let others = self.runtime.sandboxes(&SandboxFilter::of_pod(&config.pod.uid)).await?;
-        if let Some(duplicate) =
-            others.iter().find(|other| (&other.pod, other.attempt) == (&config.pod, config.attempt))
-        {
-            let SandboxStatus { pod, attempt, id, .. } = duplicate;
+        let duplicate =
+            others.iter().find(|other| other.pod == config.pod && other.attempt == config.attempt);
+        if let Some(SandboxStatus { pod, attempt, id, .. }) = duplicate {
             return Err(Error::Conflict(format!("sandbox {pod} attempt {attempt} already exists as {id}")));
         }
-        Ok(v1::RunPodSandboxResponse { pod_sandbox_id: self.runtime.run_sandbox(&config).await?.0 })
+
+        let id = self.runtime.run_sandbox(&config).await?;
+        Ok(v1::RunPodSandboxResponse { pod_sandbox_id: id.0 })
     }
 
     pub(super) async fn stop_pod_sandbox(
@@ -47,7 +49,9 @@ impl CriService {
         request: v1::RemovePodSandboxRequest,
     ) -> Result<v1::RemovePodSandboxResponse> {
         if let Some(sandbox) = optional(self.sandbox(&request.pod_sandbox_id).await)? {
-            let _locks = (self.locks.lock(&sandbox.pod.uid).await, self.locks.lock(&sandbox.id.0).await);
+            // The sandbox's containers are removed with it, so their RPCs are excluded as well.
+            let _pod_lock = self.locks.lock(&sandbox.pod.uid).await;
+            let _containers_lock = self.locks.lock(&sandbox.id.0).await;
             self.runtime.remove_sandbox(&sandbox.id).await?;
         }
         Ok(v1::RemovePodSandboxResponse {})
@@ -60,9 +64,11 @@ impl CriService {
         let timestamp = report::unix_nanos(self.clock.now());
         let sandbox = self.sandbox(&request.pod_sandbox_id).await?;
         let config = self.runtime.inspect_sandbox(&sandbox.id).await?;
+        let verbose_config = if request.verbose { config.as_ref() } else { None };
+
         Ok(v1::PodSandboxStatusResponse {
             containers_statuses: self.container_statuses(&sandbox.id).await?,
-            info: report::info(config.as_ref().filter(|_| request.verbose)),
+            info: report::info(verbose_config),
             status: Some(report::sandbox_status(sandbox, config.as_ref())),
             timestamp,
         })

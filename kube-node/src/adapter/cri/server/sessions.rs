@@ -29,9 +29,10 @@ impl CriService {
             let session = self.runtime.exec(&id, ExecRequest::captured(&command, timeout)).await?;
             session.output(MAX_OUTPUT_BYTES).await
         };
-        let timed_out = |_| Error::Deadline(format!("command {command:?} after {timeout:?}"));
-        let ExecOutput { stdout, stderr, exit_code } =
-            tokio::time::timeout(timeout, run).await.map_err(timed_out)??;
+        let Ok(output) = tokio::time::timeout(timeout, run).await else {
+            return Err(Error::Deadline(format!("command {command:?} after {timeout:?}")));
+        };
+        let ExecOutput { stdout, stderr, exit_code } = output?;
         Ok(v1::ExecSyncResponse { stdout, stderr, exit_code })
     }
 
@@ -56,16 +57,13 @@ impl CriService {
         if sandbox.state != SandboxState::Ready {
             return Err(Error::Conflict(format!("sandbox {} is not ready", sandbox.id)));
         }
+
         let ports = request.port.into_iter().map(super::parse::port).collect::<Result<_>>()?;
-        Ok(v1::PortForwardResponse {
-            url: self.streaming.prepare(PendingStreamingSession::PortForward(
-                sandbox.id,
-                sandbox.pod,
-                ports,
-            ))?,
-        })
+        let session = PendingStreamingSession::PortForward(sandbox.id, sandbox.pod, ports);
+        Ok(v1::PortForwardResponse { url: self.streaming.prepare(session)? })
     }
 
+    /// Returns the streaming URL for an exec session, or for an attach session if the command is empty.
     async fn prepare_exec_url(&self, container: &str, request: ExecRequest) -> Result<String> {
         if request.tty && request.stderr {
             return Err(Error::Invalid("tty and stderr cannot both be true".into()));
@@ -73,8 +71,9 @@ impl CriService {
         if !(request.stdin || request.stdout || request.stderr) {
             return Err(Error::Invalid("one of stdin, stdout and stderr must be set".into()));
         }
-        self.streaming
-            .prepare(PendingStreamingSession::Exec(self.running_container_id(container).await?, request))
+
+        let id = self.running_container_id(container).await?;
+        self.streaming.prepare(PendingStreamingSession::Exec(id, request))
     }
 
     async fn running_container_id(&self, id: &str) -> Result<ContainerId> {

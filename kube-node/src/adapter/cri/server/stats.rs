@@ -61,20 +61,21 @@ impl CriService {
         let filter = ContainerFilter { sandbox: Some(sandbox.id.clone()), ..ContainerFilter::default() };
         let containers = self.runtime.containers(&filter).await?;
         let usage = self.runtime.stats(&filter, StatsScope::All).await?;
-        let sum = |part: fn(&ContainerStats) -> u64| usage.iter().map(part).fold(0, u64::saturating_add);
-        let total = ContainerStats {
-            at: self.clock.now(),
-            cpu_nanos: sum(|item| item.cpu_nanos),
-            memory_working_set: sum(|item| item.memory_working_set),
-            memory_rss: sum(|item| item.memory_rss),
-            ..ContainerStats::default()
-        };
+
+        let mut total = ContainerStats { at: self.clock.now(), ..ContainerStats::default() };
+        for container in &usage {
+            total.cpu_nanos = total.cpu_nanos.saturating_add(container.cpu_nanos);
+            total.memory_working_set = total.memory_working_set.saturating_add(container.memory_working_set);
+            total.memory_rss = total.memory_rss.saturating_add(container.memory_rss);
+            total.pids = total.pids.saturating_add(container.pids);
+        }
+
         let linux = v1::LinuxPodSandboxStats {
             cpu: Some(cpu(&total)),
             memory: Some(memory(&total)),
             process: Some(v1::ProcessUsage {
                 timestamp: unix_nanos(total.at),
-                process_count: uint64_value(sum(|item| item.pids)),
+                process_count: uint64_value(total.pids),
             }),
             containers: containers.into_iter().map(|item| self.build_container_stats(item, &usage)).collect(),
             ..Default::default()

@@ -1,12 +1,14 @@
 use cri_client::v1;
 
-use crate::adapter::cri::watch::RuntimeSnapshot;
+use crate::adapter::cri::watch::{ContainerRecord, RuntimeSnapshot, SandboxRecord};
 use crate::seam::{ContainerId, ContainerState, RuntimeEventKind, SandboxId};
 
-fn listing(ready: bool, containers: &[(&str, ContainerState)]) -> RuntimeSnapshot {
-    let containers = containers.iter().map(|(id, state)| ((*id).to_owned(), ("u".to_owned(), *state)));
+fn listing(is_ready: bool, containers: &[(&str, ContainerState)]) -> RuntimeSnapshot {
+    let containers = containers
+        .iter()
+        .map(|&(id, state)| (id.to_owned(), ContainerRecord { pod_uid: "u".to_owned(), state }));
     RuntimeSnapshot {
-        sandboxes: [("s".to_owned(), ("u".to_owned(), ready))].into(),
+        sandboxes: [("s".to_owned(), SandboxRecord { pod_uid: "u".to_owned(), is_ready })].into(),
         containers: containers.collect(),
     }
 }

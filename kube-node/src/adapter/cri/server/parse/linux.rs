@@ -11,22 +11,33 @@ use crate::seam::{
 use crate::{Error, Result};
 
 pub(in super::super) fn resources(mut from: v1::LinuxContainerResources) -> Result<Resources> {
-    let score = i32::try_from(from.oom_score_adj).ok().filter(|score| score.abs_diff(0) <= 1000);
-    let score =
-        score.ok_or_else(|| Error::Invalid(format!("invalid oom_score_adj {}", from.oom_score_adj)))?;
+    let oom_score_adj = match i32::try_from(from.oom_score_adj) {
+        Ok(0) => None,
+        Ok(score @ -1000..=1000) => Some(score),
+        _ => return Err(Error::Invalid(format!("invalid oom_score_adj {}", from.oom_score_adj))),
+    };
+
     // Move `pids.max` from `unified` to the typed field, which also works with cgroup v1.
-    let pids =
-        from.unified.remove("pids.max").map(|limit| if limit == "max" { Ok(-1) } else { limit.parse() });
-    let common = resources_from_cri(&from);
-    let huge = from.hugepage_limits.into_iter();
+    let pids_limit = match from.unified.remove("pids.max").as_deref() {
+        None => None,
+        Some("max") => Some(-1),
+        Some(text) => {
+            Some(text.parse::<i64>().map_err(|error| Error::Invalid(format!("pids.max: {error}")))?)
+        }
+    };
+
+    let cpu_and_memory = resources_from_cri(&from);
+    // CRI spells a page size as the kernel does, `2MB`, and Kubernetes as `2Mi`.
+    let hugepage_limits =
+        from.hugepage_limits.into_iter().map(|pages| (pages.page_size.replace('B', "i"), pages.limit));
     Ok(Resources {
-        oom_score_adj: Some(score).filter(|score| *score != 0),
+        oom_score_adj,
         cpuset_cpus: from.cpuset_cpus,
         cpuset_mems: from.cpuset_mems,
-        hugepage_limits: huge.map(|pages| (pages.page_size.replace('B', "i"), pages.limit)).collect(),
-        pids_limit: pids.transpose().map_err(|error| Error::Invalid(format!("pids.max: {error}")))?,
+        hugepage_limits: hugepage_limits.collect(),
+        pids_limit,
         unified: from.unified.into_iter().collect(),
-        ..common
+        ..cpu_and_memory
     })
 }
 
@@ -77,27 +88,34 @@ fn container_namespaces(from: &v1::NamespaceOption, pod: &SandboxLinux) -> Resul
 }
 
 pub(super) fn namespaces(from: &v1::NamespaceOption) -> Result<Namespaces> {
-    let mode = |value| -> Result<_> {
-        Ok(match parse_enum("namespace mode", value)? {
-            v1::NamespaceMode::Pod => NamespaceMode::Pod,
-            v1::NamespaceMode::Container => NamespaceMode::Container,
-            v1::NamespaceMode::Node => NamespaceMode::Node,
-            v1::NamespaceMode::Target => NamespaceMode::Target(from.target_id.clone()),
-        })
-    };
-    Ok(Namespaces { network: mode(from.network)?, pid: mode(from.pid)?, ipc: mode(from.ipc)? })
+    Ok(Namespaces {
+        network: namespace_mode(from.network, &from.target_id)?,
+        pid: namespace_mode(from.pid, &from.target_id)?,
+        ipc: namespace_mode(from.ipc, &from.target_id)?,
+    })
 }
 
+fn namespace_mode(value: i32, target_id: &str) -> Result<NamespaceMode> {
+    Ok(match parse_enum("namespace mode", value)? {
+        v1::NamespaceMode::Pod => NamespaceMode::Pod,
+        v1::NamespaceMode::Container => NamespaceMode::Container,
+        v1::NamespaceMode::Node => NamespaceMode::Node,
+        v1::NamespaceMode::Target => NamespaceMode::Target(target_id.to_owned()),
+    })
+}
+
+/// Returns the ID range of a user namespace, or `None` for the host's namespace.
 pub(super) fn user_namespace(from: Option<&v1::UserNamespace>) -> Result<Option<IdRange>> {
     let Some(from) = from else { return Ok(None) };
-    match (parse_enum("user namespace mode", from.mode)?, id_range(&from.uids, &from.gids)?) {
-        (v1::NamespaceMode::Pod, ids @ Some(_)) | (v1::NamespaceMode::Node, ids @ None) => Ok(ids),
-        _ => {
-            Err(Error::Invalid("a user namespace has the mode POD with ID mappings, or NODE without".into()))
-        }
-    }
+    let mode: v1::NamespaceMode = parse_enum("user namespace mode", from.mode)?;
+    let ids = id_range(&from.uids, &from.gids)?;
+
+    let expected_mode = if ids.is_some() { v1::NamespaceMode::Pod } else { v1::NamespaceMode::Node };
+    require(mode == expected_mode, "a user namespace has the mode POD with ID mappings, or NODE without")?;
+    Ok(ids)
 }
 
+/// Parses ID mappings into the single range that the `Runtime` trait can express, or `None` if there are none.
 pub(super) fn id_range(uids: &[v1::IdMapping], gids: &[v1::IdMapping]) -> Result<Option<IdRange>> {
     match uids {
         [] if gids.is_empty() => Ok(None),

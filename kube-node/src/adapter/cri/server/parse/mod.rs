@@ -15,20 +15,30 @@ pub(super) use sandbox::sandbox;
 
 use crate::{Error, Result};
 
-/// Returns the image reference and the user-specified image name.
-pub(super) fn image(from: Option<v1::ImageSpec>) -> Result<(String, String)> {
-    let v1::ImageSpec { image, user_specified_image: written, .. } = from.unwrap_or_default();
+/// The two names that a request has for an image.
+pub(super) struct ImageNames {
+    /// The name or ID by which the image is looked up.
+    pub(super) reference: String,
+    /// The name in the pod's spec, or the reference if the client does not send it.
+    user_specified: String,
+}
+
+pub(super) fn image(from: Option<v1::ImageSpec>) -> Result<ImageNames> {
+    let v1::ImageSpec { image, user_specified_image, .. } = from.unwrap_or_default();
     require(!image.is_empty(), "no image is named")?;
-    Ok((image.clone(), if written.is_empty() { image } else { written }))
+
+    let user_specified = if user_specified_image.is_empty() { image.clone() } else { user_specified_image };
+    Ok(ImageNames { reference: image, user_specified })
 }
 
 pub(super) fn port(number: i32) -> Result<u16> {
-    u16::try_from(number)
-        .ok()
-        .filter(|port| *port > 0)
-        .ok_or_else(|| Error::Invalid(format!("invalid port {number}")))
+    match u16::try_from(number) {
+        Ok(port) if port > 0 => Ok(port),
+        _ => Err(Error::Invalid(format!("invalid port {number}"))),
+    }
 }
 
+/// Fails with `message` unless `condition` holds.
 fn require(condition: bool, message: &str) -> Result<()> {
     if condition { Ok(()) } else { Err(Error::Invalid(message.to_owned())) }
 }

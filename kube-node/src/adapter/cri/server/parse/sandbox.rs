@@ -62,11 +62,16 @@ fn sandbox_linux(from: v1::LinuxPodSandboxConfig) -> Result<SandboxLinux> {
 pub(super) fn pod_cgroup(parent: &str, uid: &str, driver: Option<CgroupDriver>) -> String {
     let parent = parent.trim_end_matches('/');
     let pod_dir = format!("pod{uid}");
+
+    // The name of a systemd slice is its whole path: `kubepods-poda_b.slice` stands for `/kubepods/poda-b`.
     let slice = parent.rsplit('/').next().and_then(|name| name.strip_suffix(".slice"));
-    let path = match slice.filter(|_| driver == Some(CgroupDriver::Systemd)) {
-        Some(slice) => slice.split('-').map(|part| format!("/{}", part.replace('_', "-"))).collect(),
-        None => parent.to_owned(),
+    let path = match slice {
+        Some(slice) if driver == Some(CgroupDriver::Systemd) => {
+            slice.split('-').map(|part| format!("/{}", part.replace('_', "-"))).collect()
+        }
+        _ => parent.to_owned(),
     };
+
     if path.is_empty() || path.rsplit('/').next() == Some(&pod_dir) {
         path
     } else {
@@ -80,8 +85,11 @@ fn port_mapping(from: v1::PortMapping) -> Result<PortMapping> {
         v1::Protocol::Udp => Protocol::Udp,
         v1::Protocol::Sctp => Protocol::Sctp,
     };
-    let host_ip = Some(&from.host_ip).filter(|ip| !ip.is_empty()).map(|ip| ip.parse()).transpose();
-    let host_ip = host_ip.map_err(|_| Error::Invalid(format!("invalid host IP {:?}", from.host_ip)))?;
+    let host_ip = match from.host_ip.as_str() {
+        "" => None,
+        text => Some(text.parse().map_err(|_| Error::Invalid(format!("invalid host IP {text:?}")))?),
+    };
+
     Ok(PortMapping {
         protocol,
         container_port: port(from.container_port)?,
