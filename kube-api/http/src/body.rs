@@ -96,7 +96,9 @@ impl Body {
 
     /// Holds a guard until the body has been read or dropped.
     pub fn with_guard(mut self, guard: Option<impl Send + Sync + 'static>) -> Self {
-        self.guards.extend(guard.map(|guard| Box::new(guard) as _));
+        if let Some(guard) = guard {
+            self.guards.push(Box::new(guard));
+        }
         self
     }
 
@@ -122,8 +124,8 @@ impl Body {
     pub fn peek(self, limit: usize) -> (Self, Option<Bytes>) {
         let (inner, whole) = match self.inner {
             BodySource::Buffered(chunks) => {
-                let fits = chunks.iter().map(Bytes::len).sum::<usize>() <= limit;
-                let whole = fits.then(|| concat_chunks(&chunks));
+                let length: usize = chunks.iter().map(Bytes::len).sum();
+                let whole = if length <= limit { Some(concat_chunks(&chunks)) } else { None };
                 (BodySource::Buffered(chunks), whole)
             }
             BodySource::Lazy(mut pieces, remaining) => {
@@ -135,7 +137,9 @@ impl Body {
                     length += piece.len();
                     first.push_back(piece);
                 }
-                let whole = (length <= limit).then(|| concat_chunks(&first));
+                let whole = if length <= limit { Some(concat_chunks(&first)) } else { None };
+
+                // The client has yet to receive the chunks that were generated here.
                 (BodySource::Lazy(Box::new(first.into_iter().chain(pieces)), remaining), whole)
             }
             stream @ BodySource::Stream(_) => (stream, None),
@@ -207,21 +211,26 @@ impl http_body::Body for Body {
             },
             BodySource::Lazy(pieces, remaining) => {
                 let piece = pieces.next();
-                let length = piece.as_ref().map_or(0, |p| p.len() as u64);
-                *remaining = remaining.map(|remaining| remaining.saturating_sub(length));
+                if let (Some(piece), Some(remaining)) = (&piece, remaining) {
+                    *remaining = remaining.saturating_sub(piece.len() as u64);
+                }
                 piece
             }
             BodySource::Stream(stream) => std::task::ready!(stream.as_mut().poll_next(cx)),
         };
-        if let (Some(piece), Some(observer)) = (&piece, &self.observer) {
-            observer.on_chunk(piece.len());
-        }
-        if piece.is_none() {
+
+        let Some(piece) = piece else {
+            // The request is complete, however long the caller keeps the body.
             self.observer = None;
             self.permit = None;
             self.guards.clear();
+            return Poll::Ready(None);
+        };
+
+        if let Some(observer) = &self.observer {
+            observer.on_chunk(piece.len());
         }
-        Poll::Ready(piece.map(|piece| Ok(Frame::data(piece))))
+        Poll::Ready(Some(Ok(Frame::data(piece))))
     }
 
     fn is_end_stream(&self) -> bool {

@@ -194,27 +194,26 @@ impl Config {
     /// # Errors
     /// Returns [`BuildError::InvalidConfig`] with the name of the invalid setting.
     pub fn validate(&self) -> Result<(), BuildError> {
-        let checks = [
-            (self.max_body_bytes > 0, "max_body_bytes must not be 0"),
-            (self.memory_bytes > 0, "memory_bytes must not be 0"),
-            (self.watch_queue > 0, "watch_queue must not be 0"),
-            (self.watch_ring_bytes > 0, "watch_ring_bytes must not be 0"),
-            (!self.bookmark_interval.is_zero(), "bookmark_interval must not be 0"),
-            (!self.request_timeout.is_zero(), "request_timeout must not be 0"),
-            (!self.min_watch_timeout.is_zero(), "min_watch_timeout must not be 0"),
-            (!self.node_ports.is_empty(), "node_ports must not be empty"),
-            (!self.issuer.is_empty(), "issuer must not be empty"),
-            (
-                self.service_cidr.prefix_len() < self.service_cidr.max_prefix_len(),
-                "service_cidr is too small",
-            ),
-            (
-                self.secondary_service_cidr
-                    .is_none_or(|other| other.addr().is_ipv4() != self.service_cidr.addr().is_ipv4()),
-                "the two address ranges of services must be of different IP families",
-            ),
-        ];
-        let failed = checks.iter().find(|(holds, _)| !holds);
-        failed.map_or(Ok(()), |(_, text)| Err(BuildError::InvalidConfig((*text).to_owned())))
+        ensure(self.max_body_bytes > 0, "max_body_bytes must not be 0")?;
+        ensure(self.memory_bytes > 0, "memory_bytes must not be 0")?;
+        ensure(self.watch_queue > 0, "watch_queue must not be 0")?;
+        ensure(self.watch_ring_bytes > 0, "watch_ring_bytes must not be 0")?;
+        ensure(!self.bookmark_interval.is_zero(), "bookmark_interval must not be 0")?;
+        ensure(!self.request_timeout.is_zero(), "request_timeout must not be 0")?;
+        ensure(!self.min_watch_timeout.is_zero(), "min_watch_timeout must not be 0")?;
+        ensure(!self.node_ports.is_empty(), "node_ports must not be empty")?;
+        ensure(!self.issuer.is_empty(), "issuer must not be empty")?;
+
+        let primary = self.service_cidr;
+        ensure(primary.prefix_len() < primary.max_prefix_len(), "service_cidr is too small")?;
+        if let Some(secondary) = self.secondary_service_cidr {
+            let is_other_family = secondary.addr().is_ipv4() != primary.addr().is_ipv4();
+            ensure(is_other_family, "the two address ranges of services must be of different IP families")?;
+        }
+        Ok(())
     }
+}
+
+fn ensure(is_valid: bool, message: &str) -> Result<(), BuildError> {
+    if is_valid { Ok(()) } else { Err(BuildError::InvalidConfig(message.to_owned())) }
 }

@@ -36,30 +36,34 @@ impl ClusterRoleAggregator {
         loop {
             self.0.wait_until(|due| !due.is_empty()).await;
             let Some(owner) = owner.upgrade() else { return };
+
             let mut delay = CACHE_SYNC_DELAY;
-            for due in self.0.get().iter() {
-                if let Err(error) = update_rules(owner.as_ref().as_ref(), due).await {
-                    tracing::warn!(role = due.name, %error, "failed to update aggregated ClusterRole");
+            for update in self.0.get().iter() {
+                if let Err(error) = update_rules(owner.as_ref().as_ref(), update).await {
+                    tracing::warn!(role = update.name, %error, "failed to update aggregated ClusterRole, will retry");
                     delay = RETRY_DELAY;
                 }
             }
+
+            // A sleeping task must not keep the server alive.
             drop(owner);
             tokio::time::sleep(delay).await;
         }
     }
 }
 
-async fn update_rules(registry: &Registry, due: &AggregatedRoleUpdate) -> Result<()> {
-    let kind = registry.kind(GROUP, "v1", "clusterroles")?.clone();
-    let subject = ResourceRequestContext::new(&kind, "", &due.name, User::server());
-    let rules = json!(due.rules);
-    let mutate = |live: &LiveObject| {
-        let mut role = live.object.clone();
-        role["rules"] = rules.clone();
-        Ok(role.into())
-    };
+async fn update_rules(registry: &Registry, update: &AggregatedRoleUpdate) -> Result<()> {
+    let kind = registry.kind(GROUP, "v1", "clusterroles")?;
+    let subject = ResourceRequestContext::new(&kind, "", &update.name, User::server());
+    let options = server_write_options()?;
+    let rules = json!(update.rules);
+
     registry
-        .guaranteed_update(&subject, ResourceOrSubresource::MainResource, &server_write_options()?, mutate)
-        .await
-        .map(drop)
+        .guaranteed_update(&subject, ResourceOrSubresource::MainResource, &options, |live: &LiveObject| {
+            let mut role = live.object.clone();
+            role["rules"] = rules.clone();
+            Ok(role.into())
+        })
+        .await?;
+    Ok(())
 }

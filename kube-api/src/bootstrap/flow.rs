@@ -8,9 +8,9 @@ use kube_api_http::request::{QueryParams, WriteOptions};
 use kube_api_http::user::User;
 use kube_api_kinds::apply::LiveObject;
 use kube_api_kinds::kinds::ResourceOrSubresource;
-use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
 
+use super::request_body;
 use crate::catalog::view::MaterializedView;
 use crate::policy::flow::reconcile::{FlowObjectChange, PendingFlowWrite, with_dangling_condition};
 use crate::policy::flow::{CompiledFlowConfig, FlowController};
@@ -21,6 +21,8 @@ const CACHE_SYNC_DELAY: Duration = Duration::from_millis(50);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The maximum number of concurrent writes.
 const MAX_CONCURRENT_WRITES: usize = 64;
+const SPEC_FIELD_MANAGER: &str = "api-priority-and-fairness-config-producer-v1";
+const STATUS_FIELD_MANAGER: &str = "api-priority-and-fairness-config-consumer-v1";
 
 /// A controller that keeps the default FlowSchemas and priority levels, and FlowSchema conditions, up to date.
 #[derive(Debug)]
@@ -28,7 +30,11 @@ pub(crate) struct FlowControlConfigController(MaterializedView<CompiledFlowConfi
 
 /// Starts API Priority and Fairness and creates the default FlowSchemas and PriorityLevelConfigurations.
 pub(super) async fn start(registry: &Registry) -> Result<FlowController> {
-    FlowController::start(registry, |due| async move { _ = write_all(registry, &due).await }).await
+    FlowController::start(registry, |due| async move {
+        // A failed write stays pending, so `FlowControlConfigController` retries it.
+        write_all(registry, &due).await;
+    })
+    .await
 }
 
 impl FlowControlConfigController {
@@ -50,46 +56,62 @@ impl FlowControlConfigController {
 
 /// Performs the pending writes concurrently and logs failures. Returns whether all succeeded.
 async fn write_all(registry: &Registry, due: &[PendingFlowWrite]) -> bool {
-    let write = async |due: &PendingFlowWrite| match write(registry, due).await {
+    stream::iter(due)
+        .map(async |pending: &PendingFlowWrite| write_or_log(registry, pending).await)
+        .buffer_unordered(MAX_CONCURRENT_WRITES)
+        .all(async |is_done| is_done)
+        .await
+}
+
+/// Performs one write, and returns `false` if it must be retried.
+async fn write_or_log(registry: &Registry, pending: &PendingFlowWrite) -> bool {
+    match write(registry, pending).await {
+        Ok(()) => true,
         // Another writer won the race, or the resource is not served.
-        Ok(())
-        | Err(
+        Err(
             Error::AlreadyExists(_) | Error::Conflict { .. } | Error::NotFound(_) | Error::UnknownResource,
         ) => true,
         Err(error) => {
-            tracing::warn!(kind = due.kind.1, name = due.name, %error, "failed to write API Priority and Fairness object");
+            let (_, plural) = pending.kind;
+            tracing::warn!(
+                kind = plural,
+                name = pending.name,
+                %error,
+                "failed to write API Priority and Fairness object, will retry"
+            );
             false
         }
-    };
-    stream::iter(due).map(write).buffer_unordered(MAX_CONCURRENT_WRITES).all(async |done| done).await
+    }
 }
 
-async fn write(registry: &Registry, due: &PendingFlowWrite) -> Result<()> {
-    let kind = registry.kind(due.kind.0, "v1", due.kind.1)?;
-    let subject = ResourceRequestContext::new(&kind, "", &due.name, User::server());
-    let options = |role: &str| {
-        WriteOptions::parse(&QueryParams::parse(&format!(
-            "fieldManager=api-priority-and-fairness-config-{role}-v1"
-        )))
-    };
-    let body = |value: &serde_json::Value| Decoded { value: value.clone(), duplicates: Vec::new() };
-    match &due.change {
+async fn write(registry: &Registry, pending: &PendingFlowWrite) -> Result<()> {
+    let (group, plural) = pending.kind;
+    let kind = registry.kind(group, "v1", plural)?;
+    let subject = ResourceRequestContext::new(&kind, "", &pending.name, User::server());
+
+    match &pending.change {
         FlowObjectChange::Create(object) => {
-            registry.create(&subject, body(object), &options("producer")?).await
+            let options = write_options(SPEC_FIELD_MANAGER)?;
+            registry.create(&subject, request_body(object.clone()), &options).await?;
         }
         FlowObjectChange::Replace(object) => {
-            registry
-                .update(&subject, ResourceOrSubresource::MainResource, body(object), &options("producer")?)
-                .await
+            let options = write_options(SPEC_FIELD_MANAGER)?;
+            let body = request_body(object.clone());
+            registry.update(&subject, ResourceOrSubresource::MainResource, body, &options).await?;
         }
         FlowObjectChange::Condition(condition) => {
             let now = registry.config.clock.rfc3339();
-            let mutate =
-                |live: &LiveObject| Ok(with_dangling_condition(live.object.clone(), condition, &now).into());
+            let options = write_options(STATUS_FIELD_MANAGER)?;
             registry
-                .guaranteed_update(&subject, ResourceOrSubresource::Status, &options("consumer")?, mutate)
-                .await
+                .guaranteed_update(&subject, ResourceOrSubresource::Status, &options, |live: &LiveObject| {
+                    Ok(with_dangling_condition(live.object.clone(), condition, &now).into())
+                })
+                .await?;
         }
     }
-    .map(drop)
+    Ok(())
+}
+
+fn write_options(field_manager: &str) -> Result<WriteOptions> {
+    WriteOptions::parse(&QueryParams::parse(&format!("fieldManager={field_manager}")))
 }

@@ -50,23 +50,30 @@ enum LeaseWrite {
 impl IdentityLease {
     /// Keeps the Lease renewed in the background, unless the gate is off or Leases are not served.
     pub(crate) fn start(registry: &Arc<Registry>, hostname: &str, peer_address: &str) -> Option<Arc<Self>> {
-        registry
-            .kind(GROUP, "v1", "leases")
-            .ok()
-            .filter(|_| registry.has_gate(BehaviorGate::APIServerIdentity))?;
+        let serves_leases = registry.kind(GROUP, "v1", "leases").is_ok();
+        if !serves_leases || !registry.has_gate(BehaviorGate::APIServerIdentity) {
+            return None;
+        }
+
         let name = server_id(hostname);
+        let holder = format!("{name}_{}", registry.uid());
         let mut desired = json!({
-            "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
+            "apiVersion": "coordination.k8s.io/v1",
+            "kind": "Lease",
             "metadata": {"name": name, "labels": {IDENTITY_LABEL: COMPONENT}},
-            "spec": {"holderIdentity": format!("{name}_{}", registry.uid()), "leaseDurationSeconds": LEASE_SECONDS},
+            "spec": {"holderIdentity": holder, "leaseDurationSeconds": LEASE_SECONDS},
         });
-        if label_value(hostname).is_empty() {
+
+        // Validation would reject the whole Lease for a host name that is not a valid label value.
+        let label_errors = label_value(hostname);
+        if label_errors.is_empty() {
             desired["metadata"]["labels"][HOSTNAME_LABEL] = hostname.into();
         }
         if registry.has_gate(BehaviorGate::UnknownVersionInteroperabilityProxy) {
             desired["metadata"]["annotations"] =
                 json!({"kubernetes.io/peer-advertise-address": peer_address});
         }
+
         let lease = Arc::new(Self { desired: Mutex::new(Some(desired)) });
         registry.tasks.spawn("identity Lease", Arc::clone(&lease).run(Arc::downgrade(registry)));
         Some(lease)
@@ -74,20 +81,26 @@ impl IdentityLease {
 
     /// Deletes the Lease and stops renewing it. If that fails, it expires.
     pub(crate) async fn release(&self, registry: &Registry) {
-        let release = async {
-            let Some(own) = self.desired.lock().await.take() else { return Ok(()) };
-            // A successor on the same host may have taken the Lease over.
-            let holder = |lease: &Value| lease["spec"]["holderIdentity"].clone();
-            match registry.get_cached(GROUP, "leases", NAMESPACE, meta(&own, "name")).await? {
-                Some(current) if holder(&current) == holder(&own) => {
-                    delete_unchanged(registry, &current).await
-                }
-                _ => Ok(()),
+        match timeout(RELEASE_TIMEOUT, self.try_release(registry)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => {
+                tracing::warn!(%error, "failed to delete the identity Lease, leaving it to expire")
             }
-        };
-        if let Ok(Err(error)) = timeout(RELEASE_TIMEOUT, release).await {
-            tracing::warn!(%error, "failed to delete the identity Lease");
+            Err(_) => tracing::debug!("timed out deleting the identity Lease, leaving it to expire"),
         }
+    }
+
+    async fn try_release(&self, registry: &Registry) -> Result<()> {
+        let Some(own) = self.desired.lock().await.take() else { return Ok(()) };
+        let current = registry.get_cached(GROUP, "leases", NAMESPACE, meta(&own, "name")).await?;
+
+        // A successor on the same host may have taken the Lease over.
+        if let Some(current) = current
+            && current["spec"]["holderIdentity"] == own["spec"]["holderIdentity"]
+        {
+            delete_unchanged(registry, &current).await?;
+        }
+        Ok(())
     }
 
     async fn run(self: Arc<Self>, registry: Weak<Registry>) {
@@ -129,10 +142,24 @@ pub(crate) fn server_id(hostname: &str) -> String {
         hash.update(u16::try_from(part.len()).unwrap_or(u16::MAX).to_be_bytes());
         hash.update(part);
     }
-    let bits = hash.finalize().iter().take(16).fold(0_u128, |bits, byte| (bits << 8) | u128::from(*byte));
-    let base32_digit =
-        |at: u32| char::from(b"abcdefghijklmnopqrstuvwxyz234567"[((bits << (5 * at)) >> 123) as usize]);
-    format!("apiserver-{}", (0..26).map(base32_digit).collect::<String>())
+
+    let mut prefix = [0; 16];
+    prefix.copy_from_slice(&hash.finalize()[..16]);
+    format!("apiserver-{}", base32(u128::from_be_bytes(prefix)))
+}
+
+/// Encodes the bits in lowercase base32 without padding, from the most significant one.
+fn base32(mut bits: u128) -> String {
+    const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
+    const DIGIT_BITS: u32 = 5;
+
+    let mut encoded = String::new();
+    for _ in 0..u128::BITS.div_ceil(DIGIT_BITS) {
+        let digit = bits >> (u128::BITS - DIGIT_BITS);
+        encoded.push(char::from(ALPHABET[digit as usize]));
+        bits <<= DIGIT_BITS;
+    }
+    encoded
 }
 
 /// Returns the Lease after a renewal. Labels and annotations of others are kept.
@@ -163,9 +190,9 @@ async fn delete_expired(registry: &Registry) -> Result<()> {
 
 /// Whether a Lease has run out, or lacks the fields that every API server writes.
 fn is_expired(lease: &Value, now: Timestamp) -> bool {
-    let renewed = text(lease, "/spec/renewTime").parse::<Timestamp>().ok();
-    let duration = lease["spec"]["leaseDurationSeconds"].as_i64().map(SignedDuration::from_secs);
-    renewed.zip(duration).is_none_or(|(renewed, duration)| now.duration_since(renewed) > duration)
+    let Ok(renewed) = text(lease, "/spec/renewTime").parse::<Timestamp>() else { return true };
+    let Some(seconds) = lease["spec"]["leaseDurationSeconds"].as_i64() else { return true };
+    now.duration_since(renewed) > SignedDuration::from_secs(seconds)
 }
 
 /// Deletes a Lease unless it has been renewed since it was read.

@@ -14,6 +14,7 @@ use kube_api_kinds::apply::LiveObject;
 use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
+use kube_api_schema::object::{meta, text};
 use kube_api_storage::keys;
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
@@ -103,25 +104,30 @@ async fn ensure_namespaces(registry: &Registry) -> Result<()> {
 
 async fn ensure_priority_classes(registry: &Registry) -> Result<()> {
     let classes = [
-        (
+        priority_class(
             "system-cluster-critical",
             2_000_000_000,
             "Used for system critical pods that must run in the cluster, but can be moved to another node if necessary.",
         ),
-        (
+        priority_class(
             "system-node-critical",
             2_000_001_000,
             "Used for system critical pods that must not be moved from their current node.",
         ),
     ];
-    let creations = classes.map(|(name, value, description)| {
-        let class = json!({
-            "apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": name},
-            "value": value, "description": description, "preemptionPolicy": "PreemptLowerPriority",
-        });
-        ensure(registry, "priorityclasses", "", class)
-    });
-    try_join_all(creations).await.map(drop)
+    try_join_all(classes.map(|class| ensure(registry, "priorityclasses", "", class))).await?;
+    Ok(())
+}
+
+fn priority_class(name: &str, value: i32, description: &str) -> Value {
+    json!({
+        "apiVersion": "scheduling.k8s.io/v1",
+        "kind": "PriorityClass",
+        "metadata": {"name": name},
+        "value": value,
+        "description": description,
+        "preemptionPolicy": "PreemptLowerPriority",
+    })
 }
 
 /// Creates the ConfigMap that records since when the use of legacy service account tokens is tracked. Without
@@ -147,29 +153,44 @@ async fn bootstrap_services(registry: &Registry, namespaces: &SystemNamespaceIni
 async fn ensure_service_cidr(registry: &Registry) -> Result<()> {
     let cidrs: Vec<String> = registry.pool.cidrs.iter().map(ToString::to_string).collect();
     let service_cidr = json!({
-        "apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "metadata": {"name": "kubernetes"},
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "ServiceCIDR",
+        "metadata": {"name": "kubernetes"},
         "spec": {"cidrs": cidrs},
     });
     let Ok(subject) = subject(registry, "servicecidrs", "", &service_cidr) else { return Ok(()) };
     if exists(registry, &subject).await? {
-        // The only permitted change to the CIDRs is adding the second IP family.
-        let add_second_family = |current: &Value| {
-            let mut current = if current.is_null() { service_cidr.clone() } else { current.clone() };
-            if current["spec"]["cidrs"] == json!([cidrs.first()]) {
-                current["spec"] = service_cidr["spec"].clone();
-            }
-            current
-        };
-        return create_or_update(registry, &subject, add_second_family).await.map(drop);
+        create_or_update(registry, &subject, |current| with_second_family(current, &service_cidr)).await?;
+        return Ok(());
     }
+
     ensure(registry, "servicecidrs", "", service_cidr.clone()).await?;
+
     let mut ready = service_cidr;
     ready["status"] = json!({"conditions": [{
-        "type": "Ready", "status": "True", "reason": "", "message": "Kubernetes default Service CIDR is ready",
+        "type": "Ready",
+        "status": "True",
+        "reason": "",
+        "message": "Kubernetes default Service CIDR is ready",
         "lastTransitionTime": registry.config.clock.rfc3339(),
     }]});
-    let body = Decoded { value: ready, duplicates: Vec::new() };
-    registry.update(&subject, ResourceOrSubresource::Status, body, &server_write_options()?).await.map(drop)
+    let options = server_write_options()?;
+    registry.update(&subject, ResourceOrSubresource::Status, request_body(ready), &options).await?;
+    Ok(())
+}
+
+/// Adds the desired ServiceCIDR's second IP family to the current one, which is the only permitted change.
+fn with_second_family(current: &Value, desired: &Value) -> Value {
+    if current.is_null() {
+        return desired.clone();
+    }
+
+    let mut updated = current.clone();
+    let primary = &desired["spec"]["cidrs"][0];
+    if current["spec"]["cidrs"] == json!([primary]) {
+        updated["spec"] = desired["spec"].clone();
+    }
+    updated
 }
 
 async fn ensure_kubernetes_service(
@@ -177,54 +198,62 @@ async fn ensure_kubernetes_service(
     namespaces: &SystemNamespaceInitializer,
 ) -> Result<()> {
     namespaces.ensure_created(registry).await?;
-    let config = &registry.config;
-    let first = registry
-        .pool
-        .kubernetes_service_ip()
-        .ok_or_else(|| Error::bad_request("service_cidr is too small"))?;
-    let labels = json!({"component": "apiserver", "provider": "kubernetes"});
+
+    let Some(cluster_ip) = registry.pool.kubernetes_service_ip() else {
+        return Err(Error::bad_request("service_cidr is too small"));
+    };
+    let target_port = registry.config.advertise_port;
     let service = json!({
-        "apiVersion": "v1", "kind": "Service",
-        "metadata": {"name": "kubernetes", "labels": labels},
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": {"name": "kubernetes", "labels": {"component": "apiserver", "provider": "kubernetes"}},
         "spec": {
-            "type": "ClusterIP", "clusterIP": first.to_string(), "clusterIPs": [first.to_string()], "sessionAffinity": "None",
-            "ports": [{"name": "https", "protocol": "TCP", "port": 443, "targetPort": config.advertise_port}],
+            "type": "ClusterIP",
+            "clusterIP": cluster_ip.to_string(),
+            "clusterIPs": [cluster_ip.to_string()],
+            "sessionAffinity": "None",
+            "ports": [{"name": "https", "protocol": "TCP", "port": 443, "targetPort": target_port}],
         },
     });
     ensure(registry, "services", "default", service).await
 }
 
+/// Returns the context in which the server itself writes `object`. Fails if its resource is not served.
 fn subject(
     registry: &Registry,
     plural: &str,
     namespace: &str,
     object: &Value,
 ) -> Result<ResourceRequestContext> {
-    let (group, version) =
-        object["apiVersion"].as_str().and_then(|v| v.split_once('/')).unwrap_or(("", "v1"));
-    let user = User::server();
-    let name = object["metadata"]["name"].as_str().unwrap_or_default();
-    Ok(ResourceRequestContext::new(&registry.kind(group, version, plural)?, namespace, name, user))
+    let (group, version) = text(object, "/apiVersion").split_once('/').unwrap_or(("", "v1"));
+    let kind = registry.kind(group, version, plural)?;
+    Ok(ResourceRequestContext::new(&kind, namespace, meta(object, "name"), User::server()))
+}
+
+/// Wraps an object that the server has built as the decoded body of a request.
+fn request_body(value: Value) -> Decoded {
+    Decoded { value, duplicates: Vec::new() }
 }
 
 /// Returns whether an object exists according to the watch cache, after waiting for its initial list.
 async fn exists(registry: &Registry, subject: &ResourceRequestContext) -> Result<bool> {
-    let kind = &subject.kind;
-    let namespace = &subject.namespace;
-    let name = &subject.name;
-    let cache = registry.cache(kind)?;
+    let cache = registry.cache(&subject.kind)?;
     cache.wait_ready().await?;
-    Ok(cache.get_with_own_writes(&keys::key(kind, namespace, name)).is_some())
+
+    let key = keys::key(&subject.kind, &subject.namespace, &subject.name);
+    Ok(cache.get_with_own_writes(&key).is_some())
 }
 
-/// Creates an object unless one with the same name exists.
+/// Creates an object, unless one with the same name exists or its resource is not served.
 async fn ensure(registry: &Registry, plural: &str, namespace: &str, object: Value) -> Result<()> {
     let Ok(subject) = subject(registry, plural, namespace, &object) else { return Ok(()) };
     if exists(registry, &subject).await? {
         return Ok(());
     }
-    let body = Decoded { value: object, duplicates: Vec::new() };
-    let Err(error) = registry.create(&subject, body, &server_write_options()?).await else { return Ok(()) };
+
+    let options = server_write_options()?;
+    let Err(error) = registry.create(&subject, request_body(object), &options).await else { return Ok(()) };
+
     // Another server may be starting concurrently, so an error such as an already allocated IP is ignored if
     // the object exists.
     let existing = registry.find(&subject.kind, &subject.namespace, &subject.name).await?;
@@ -248,13 +277,18 @@ pub(crate) async fn create_or_update(
             if desired == *existing {
                 return Ok(desired);
             }
-            let change = |live: &LiveObject| Ok(mutate(&live.object).into());
+
+            // The cached object may be stale, so `mutate` runs again on the one that is being replaced.
+            let part = ResourceOrSubresource::MainResource;
             let written = registry
-                .guaranteed_update(subject, ResourceOrSubresource::MainResource, &options, change)
+                .guaranteed_update(subject, part, &options, |live: &LiveObject| {
+                    Ok(mutate(&live.object).into())
+                })
                 .await?;
             return Ok(written.object());
         }
-        let body = Decoded { value: mutate(&Value::Null), duplicates: Vec::new() };
+
+        let body = request_body(mutate(&Value::Null));
         match registry.create(subject, body, &options).await {
             // Another starting server created the object first, so retry as an update.
             Err(Error::AlreadyExists(_)) => {}

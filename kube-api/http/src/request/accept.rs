@@ -1,13 +1,15 @@
 //! Content negotiation with the `Accept` and `Accept-Encoding` headers.
-#![expect(missing_docs, reason = "internal")]
 
 use http::header::{ACCEPT, ACCEPT_ENCODING, USER_AGENT};
 use http::request::Parts;
-use http::{HeaderMap, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue};
 use kube_api_schema::error::{Error, Result};
 
 use super::QueryParams;
 use crate::format::ResponseFormat;
+
+/// The `User-Agent` prefixes of the clients that get indented JSON by default.
+const PRETTY_USER_AGENTS: [&str; 3] = ["curl", "Wget", "Mozilla/5.0"];
 
 /// The representation of objects in a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -24,8 +26,11 @@ pub enum ObjectRepresentation {
 /// The negotiated representation, format and compression of a response.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NegotiatedEncoding {
+    /// The representation of the objects.
     pub form: ObjectRepresentation,
+    /// The wire format.
     pub format: ResponseFormat,
+    /// Whether the client accepts gzip compression.
     pub gzip: bool,
     /// Whether the client requested a Table or metadata as `meta.k8s.io/v1beta1`.
     pub beta: bool,
@@ -38,6 +43,7 @@ pub struct NegotiatedEncoding {
 pub struct SupportedEncodings {
     /// Whether full objects are available as protobuf, which is true only for built-in kinds.
     pub protobuf: bool,
+    /// Whether CBOR is enabled.
     pub cbor: bool,
     /// Whether the Table and `PartialObjectMetadata` representations are available.
     pub table_and_metadata: bool,
@@ -50,10 +56,10 @@ impl SupportedEncodings {
     }
 
     fn supports(self, form: ObjectRepresentation, format: ResponseFormat) -> bool {
+        if form != ObjectRepresentation::Object && !self.table_and_metadata {
+            return false;
+        }
         match (form, format) {
-            (ObjectRepresentation::Table | ObjectRepresentation::Metadata, _) if !self.table_and_metadata => {
-                false
-            }
             (ObjectRepresentation::Object, ResponseFormat::Protobuf) => self.protobuf,
             (ObjectRepresentation::Table, ResponseFormat::Protobuf | ResponseFormat::Cbor) => false,
             (_, ResponseFormat::Cbor) => self.cbor,
@@ -63,13 +69,11 @@ impl SupportedEncodings {
 
     /// Returns the supported media types, as listed in error messages.
     pub fn media_types(self) -> String {
-        let offered = |format: &ResponseFormat| match format {
-            ResponseFormat::Json | ResponseFormat::Yaml => true,
-            ResponseFormat::Protobuf => self.protobuf,
-            ResponseFormat::Cbor => self.cbor,
-        };
-        let types: Vec<_> =
-            ResponseFormat::ALL.into_iter().filter(offered).map(ResponseFormat::media_type).collect();
+        let types: Vec<_> = ResponseFormat::ALL
+            .into_iter()
+            .filter(|format| self.supports(ObjectRepresentation::Object, *format))
+            .map(ResponseFormat::media_type)
+            .collect();
         types.join(", ")
     }
 }
@@ -82,51 +86,54 @@ impl NegotiatedEncoding {
         if ranges.is_empty() {
             return Ok(Self { gzip, ..Self::default() });
         }
-        let found = ranges.iter().find_map(|range| Some((negotiate(range, supported)?, is_beta(range))));
-        let ((form, format), beta) = found.ok_or_else(|| {
-            // `PartialObjectMetadata` is available as protobuf for every kind, including custom resources.
-            Error::NotAcceptable(SupportedEncodings { protobuf: true, ..supported }.media_types())
-        })?;
-        Ok(Self { form, format, gzip, beta, pretty: false })
+
+        for range in ranges {
+            if let Some((form, format)) = negotiate(range, supported) {
+                return Ok(Self { form, format, gzip, beta: is_beta(range), pretty: false });
+            }
+        }
+
+        // `PartialObjectMetadata` is available as protobuf for every kind, including custom resources.
+        let offered = SupportedEncodings { protobuf: true, ..supported };
+        Err(Error::NotAcceptable(offered.media_types()))
     }
 }
 
 /// Returns the format of an error response for this `Accept` header. Returns `None` if no format is acceptable.
 pub fn error_format(accept: Option<&HeaderValue>, cbor: bool) -> Option<ResponseFormat> {
-    let lines = accept.and_then(|line| line.to_str().ok()).into_iter();
-    let ranges = sort_by_preference(lines.flat_map(items));
-    let found = ranges.iter().find_map(|range| negotiate(range, SupportedEncodings::for_documents(cbor)));
-    found.map(|(_, format)| format).or(ranges.is_empty().then_some(ResponseFormat::Json))
+    // A header that is not ASCII counts as absent.
+    let accept = accept.and_then(|line| line.to_str().ok()).unwrap_or_default();
+    let ranges = sort_by_preference(items(accept));
+    if ranges.is_empty() {
+        return Some(ResponseFormat::Json);
+    }
+
+    let supported = SupportedEncodings::for_documents(cbor);
+    let (_, format) = ranges.iter().find_map(|range| negotiate(range, supported))?;
+    Some(format)
 }
 
 /// Returns whether JSON is indented for this request: on demand, and by default for curl, Wget and browsers.
 pub fn wants_pretty(request: &Parts) -> bool {
-    let header = |name| request.headers.get(name).map_or(&[][..], HeaderValue::as_bytes);
-    if header(ACCEPT).ends_with(b"pretty=1") {
+    if header_bytes(&request.headers, ACCEPT).ends_with(b"pretty=1") {
         return true;
     }
 
-    let query = request.uri.query().filter(|query| query.contains("pretty"));
-    match query.map(QueryParams::parse).unwrap_or_default().text("pretty") {
-        "" => {
-            let agent = header(USER_AGENT);
-            ["curl", "Wget", "Mozilla/5.0"].iter().any(|name| agent.starts_with(name.as_bytes()))
-        }
-        value => matches!(value, "1" | "t" | "T" | "true" | "True" | "TRUE"),
+    // Few requests have the parameter, so the others are spared the parsing.
+    if let Some(query) = request.uri.query()
+        && query.contains("pretty")
+        && let Some(value) = QueryParams::parse(query).non_empty("pretty")
+    {
+        return matches!(value, "1" | "t" | "T" | "true" | "True" | "TRUE");
     }
-}
 
-/// Sorts media ranges by descending quality value. For equal values, specific types come before wildcards.
-fn sort_by_preference<'h>(values: impl Iterator<Item = &'h str>) -> Vec<&'h str> {
-    let mut ranges: Vec<(f32, &str)> = values.map(|range| (quality(range), range)).collect();
-    let wildcards = |range: &str| essence(range).matches('*').count();
-    ranges.sort_by(|a, b| b.0.total_cmp(&a.0).then(wildcards(a.1).cmp(&wildcards(b.1))));
-    ranges.into_iter().map(|(_, range)| range).collect()
+    let agent = header_bytes(&request.headers, USER_AGENT);
+    PRETTY_USER_AGENTS.iter().any(|name| agent.starts_with(name.as_bytes()))
 }
 
 /// Returns whether the client accepts a gzip-compressed response.
 pub fn accepts_gzip(headers: &HeaderMap) -> bool {
-    values(headers, ACCEPT_ENCODING).any(|e| e.trim().split(';').next() == Some("gzip"))
+    values(headers, ACCEPT_ENCODING).any(|encoding| encoding.split(';').next() == Some("gzip"))
 }
 
 /// Returns the index of the media type that the client prefers, or `None` if it accepts none of them.
@@ -135,18 +142,77 @@ pub fn preferred_media_type(headers: &HeaderMap, types: &[&str]) -> Option<usize
     if ranges.is_empty() {
         return Some(0);
     }
+
     ranges.iter().find_map(|range| {
-        let range = essence(range);
-        if matches!(range, "*/*" | "application/*") {
-            Some(0)
-        } else {
-            types.iter().position(|ty| *ty == range)
-        }
+        let essence = essence(range);
+        if is_wildcard(essence) { Some(0) } else { types.iter().position(|offered| *offered == essence) }
     })
 }
 
-fn values(headers: &HeaderMap, name: http::HeaderName) -> impl Iterator<Item = &str> {
-    let lines = headers.get_all(name).into_iter().filter_map(|v| v.to_str().ok());
+/// Returns the representation and format that a media range selects, if the endpoint supports them.
+fn negotiate(range: &str, supported: SupportedEncodings) -> Option<(ObjectRepresentation, ResponseFormat)> {
+    let essence = essence(range);
+    let form = requested_representation(range)?;
+    let is_stream = parameters(range).any(|(name, value)| name == "stream" && !value.is_empty());
+
+    for format in ResponseFormat::ALL {
+        if !is_wildcard(essence) && essence != format.media_type() {
+            continue;
+        }
+        // There are no protobuf message descriptors for `meta.k8s.io/v1beta1`.
+        if format == ResponseFormat::Protobuf && is_beta(range) {
+            continue;
+        }
+        if is_stream && format.stream_type().is_none() {
+            continue;
+        }
+        if supported.supports(form, format) {
+            return Some((form, format));
+        }
+    }
+    None
+}
+
+/// Returns the representation that the `as`, `g` and `v` parameters name, or `None` if it is unknown.
+fn requested_representation(range: &str) -> Option<ObjectRepresentation> {
+    let kind = parameter(range, "as");
+    if kind.is_empty() {
+        return Some(ObjectRepresentation::Object);
+    }
+    if parameter(range, "g") != "meta.k8s.io" || !matches!(parameter(range, "v"), "v1" | "v1beta1") {
+        return None;
+    }
+
+    match kind {
+        "Table" => Some(ObjectRepresentation::Table),
+        "PartialObjectMetadata" | "PartialObjectMetadataList" => Some(ObjectRepresentation::Metadata),
+        _ => None,
+    }
+}
+
+/// Whether a media range asks for a Table or metadata as `meta.k8s.io/v1beta1`.
+fn is_beta(range: &str) -> bool {
+    parameters(range).any(|parameter| parameter == ("v", "v1beta1"))
+        && requested_representation(range) != Some(ObjectRepresentation::Object)
+}
+
+/// Sorts media ranges by descending quality value. For equal values, specific types come before wildcards.
+fn sort_by_preference<'h>(values: impl Iterator<Item = &'h str>) -> Vec<&'h str> {
+    let mut ranges: Vec<(f32, &str)> = values.map(|range| (quality(range), range)).collect();
+    ranges.sort_by(|(left_quality, left), (right_quality, right)| {
+        right_quality.total_cmp(left_quality).then_with(|| wildcard_count(left).cmp(&wildcard_count(right)))
+    });
+    ranges.into_iter().map(|(_, range)| range).collect()
+}
+
+/// Returns the first value of a header, which is empty if the header is absent.
+fn header_bytes(headers: &HeaderMap, name: HeaderName) -> &[u8] {
+    headers.get(name).map(HeaderValue::as_bytes).unwrap_or_default()
+}
+
+/// Returns the comma-separated items of all lines of a header. A line that is not ASCII is skipped.
+fn values(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
+    let lines = headers.get_all(name).into_iter().filter_map(|line| line.to_str().ok());
     lines.flat_map(items)
 }
 
@@ -159,41 +225,25 @@ fn essence(range: &str) -> &str {
     range.split(';').next().unwrap_or_default().trim()
 }
 
+/// Whether a media range without parameters matches every format.
+fn is_wildcard(essence: &str) -> bool {
+    matches!(essence, "*/*" | "application/*")
+}
+
+fn wildcard_count(range: &str) -> usize {
+    essence(range).matches('*').count()
+}
+
 fn parameters(range: &str) -> impl Iterator<Item = (&str, &str)> {
-    range.split(';').skip(1).filter_map(|p| p.trim().split_once('='))
+    range.split(';').skip(1).filter_map(|parameter| parameter.trim().split_once('='))
 }
 
+/// Returns a parameter of a media range, or an empty string if it is absent.
+fn parameter<'r>(range: &'r str, name: &str) -> &'r str {
+    parameters(range).find(|(key, _)| *key == name).map_or("", |(_, value)| value)
+}
+
+/// Returns the quality value of a media range. One that is absent or malformed counts as 1.
 fn quality(range: &str) -> f32 {
-    parameters(range).find(|(k, _)| *k == "q").and_then(|(_, q)| q.parse().ok()).unwrap_or(1.0)
-}
-
-/// Returns the representation and format that a media range selects, if the endpoint supports them.
-fn negotiate(range: &str, supported: SupportedEncodings) -> Option<(ObjectRepresentation, ResponseFormat)> {
-    let essence = essence(range);
-    let form = requested_representation(range)?;
-    let is_stream = parameters(range).any(|(key, value)| key == "stream" && !value.is_empty());
-    let matches = |format: &ResponseFormat| {
-        let is_match = matches!(essence, "*/*" | "application/*") || essence == format.media_type();
-        // There are no protobuf message descriptors for `meta.k8s.io/v1beta1`.
-        let is_match = is_match && !(is_beta(range) && *format == ResponseFormat::Protobuf);
-        is_match && supported.supports(form, *format) && !(is_stream && format.stream_type().is_none())
-    };
-    ResponseFormat::ALL.into_iter().find(matches).map(|format| (form, format))
-}
-
-fn requested_representation(range: &str) -> Option<ObjectRepresentation> {
-    let parameter = |name: &str| parameters(range).find(|(k, _)| *k == name).map_or("", |(_, v)| v);
-    match (parameter("as"), parameter("g"), parameter("v")) {
-        ("", ..) => Some(ObjectRepresentation::Object),
-        ("Table", "meta.k8s.io", "v1" | "v1beta1") => Some(ObjectRepresentation::Table),
-        ("PartialObjectMetadata" | "PartialObjectMetadataList", "meta.k8s.io", "v1" | "v1beta1") => {
-            Some(ObjectRepresentation::Metadata)
-        }
-        _ => None,
-    }
-}
-
-fn is_beta(range: &str) -> bool {
-    parameters(range).any(|parameter| parameter == ("v", "v1beta1"))
-        && requested_representation(range) != Some(ObjectRepresentation::Object)
+    parameter(range, "q").parse().unwrap_or(1.0)
 }

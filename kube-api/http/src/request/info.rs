@@ -88,12 +88,15 @@ impl RequestInfo {
                 rest
             }
             ["apis", group, version, rest @ ..] if !rest.is_empty() => {
-                (info.group, info.version) = (decode_segment(group)?, decode_segment(version)?);
+                info.group = decode_segment(group)?;
+                info.version = decode_segment(version)?;
                 rest
             }
             _ => return Ok(info),
         };
         info.is_resource = true;
+
+        // A `watch` segment before the resource is the deprecated form of `?watch=true`.
         let (rest, watching) = match rest {
             ["watch", rest @ ..] if !rest.is_empty() => (rest, true),
             _ => (rest, false),
@@ -139,13 +142,18 @@ impl RequestInfo {
             }
             _ => rest,
         };
+
         let mut parts = rest.iter();
-        self.resource = parts.next().map_or(Ok(String::new()), |s| decode_segment(s))?;
-        if self.resource.is_empty() {
-            self.resource = "namespaces".to_owned();
+        self.resource = match parts.next() {
+            Some(resource) => decode_segment(resource)?,
+            None => "namespaces".to_owned(),
+        };
+        if let Some(name) = parts.next() {
+            self.name = decode_segment(name)?;
         }
-        self.name = parts.next().map_or(Ok(String::new()), |s| decode_segment(s))?;
-        self.subresource = parts.next().map_or(Ok(String::new()), |s| decode_segment(s))?;
+        if let Some(subresource) = parts.next() {
+            self.subresource = decode_segment(subresource)?;
+        }
         self.rest = parts.copied().collect::<Vec<_>>().join("/");
         Ok(())
     }
@@ -163,6 +171,7 @@ fn path_segments<'p>(method: &Method, path: &'p str) -> Vec<&'p str> {
     let has_empty_namespace =
         matches!(segments.as_slice(), ["api", _, "namespaces", "", _] | ["apis", _, _, "namespaces", "", _]);
     if has_empty_namespace && method == Method::GET {
+        // Without the `namespaces` segment, the resource is not mistaken for the name of a Namespace.
         segments.remove(segments.len() - 3);
     }
     segments.retain(|segment| !segment.is_empty());

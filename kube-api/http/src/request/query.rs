@@ -1,5 +1,4 @@
 //! Parses URL query parameters.
-#![expect(missing_docs, reason = "internal")]
 
 use std::borrow::Cow;
 use std::num::{IntErrorKind, ParseIntError};
@@ -7,7 +6,7 @@ use std::time::Duration;
 
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
-use kube_api_values::url;
+use kube_api_values::{duration, url};
 use kube_store::Revision;
 
 /// The percent-decoded query parameters of a URL.
@@ -15,56 +14,85 @@ use kube_store::Revision;
 pub struct QueryParams<'q>(Vec<(Cow<'q, str>, String)>);
 
 impl<'q> QueryParams<'q> {
+    /// Parses a query string without its `?`. A parameter with an invalid escape is skipped.
     pub fn parse(query: &'q str) -> Self {
-        let pair = |part: &'q str| {
-            let (key, value) = part.split_once('=').unwrap_or((part, ""));
-            Some((Cow::Owned(url::query_unescape(key)?), url::query_unescape(value)?))
-        };
-        Self(query.split('&').filter(|p| !p.is_empty()).filter_map(pair).collect())
+        let mut parameters = Vec::new();
+        for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
+            let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
+            if let Some(name) = url::query_unescape(name)
+                && let Some(value) = url::query_unescape(value)
+            {
+                parameters.push((Cow::Owned(name), value));
+            }
+        }
+        Self(parameters)
     }
 
+    /// Returns the first value of a parameter.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
+    /// Returns all values of a parameter, in order.
     pub fn all<'s>(&'s self, name: &'s str) -> impl Iterator<Item = &'s str> {
         self.0.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
+    /// Returns the first value of a parameter, or an empty string if it is absent.
     pub fn text(&self, name: &str) -> &str {
         self.get(name).unwrap_or_default()
     }
 
-    /// Reads a boolean parameter as upstream does: true if present, unless it is `false` or `0`.
-    pub fn flag(&self, name: &str) -> bool {
-        self.get(name).is_some_and(|v| !matches!(v.to_ascii_lowercase().as_str(), "false" | "0"))
+    /// Returns the first value of a parameter, unless it is empty.
+    pub(super) fn non_empty(&self, name: &str) -> Option<&str> {
+        self.get(name).filter(|value| !value.is_empty())
     }
 
-    /// Parses the `timeout` parameter, if the client set one.
+    /// Reads a boolean parameter as upstream does: true if present, unless it is `false` or `0`.
+    pub fn flag(&self, name: &str) -> bool {
+        self.optional_flag(name).unwrap_or(false)
+    }
+
+    /// Like [`Self::flag`], but returns `None` if the parameter is absent.
+    pub(super) fn optional_flag(&self, name: &str) -> Option<bool> {
+        let value = self.get(name)?;
+        Some(value != "0" && !value.eq_ignore_ascii_case("false"))
+    }
+
+    /// Parses the `timeout` parameter, if the client set a positive one.
     pub fn timeout(&self) -> Result<Option<Duration>> {
-        let Some(text) = self.get("timeout").filter(|text| !matches!(*text, "" | "0")) else {
+        let text = self.text("timeout");
+        if matches!(text, "" | "0") {
             return Ok(None);
-        };
-        let to_error = |_| {
-            Error::bad_request(format!(
+        }
+
+        match duration::parse(text) {
+            Ok(timeout) if timeout.is_positive() => Ok(Some(timeout.unsigned_abs())),
+            Ok(_) => Ok(None),
+            Err(_) => Err(Error::bad_request(format!(
                 "invalid timeout specified in the request URL - time: invalid duration {text:?}"
-            ))
-        };
-        let timeout = kube_api_values::duration::parse(text).map_err(to_error)?;
-        Ok(timeout.is_positive().then(|| timeout.unsigned_abs()))
+            ))),
+        }
     }
 
     /// Parses the `resourceVersion` parameter, if the client set one.
     pub fn revision(&self) -> Result<Option<Revision>> {
-        let Some(text) = self.get("resourceVersion").filter(|text| !text.is_empty()) else { return Ok(None) };
-        let number: u64 = text.parse().map_err(|_| Error::bad_request(format!(
-            "invalid resource version: resourceVersion: Invalid value: {text:?}: strconv.ParseUint: parsing {text:?}: invalid syntax"
-        )))?;
-        number.try_into().map(Some).map_err(|_| Error::too_large_version(Revision::MAX, 0))
+        let Some(text) = self.non_empty("resourceVersion") else { return Ok(None) };
+        let Ok(number) = text.parse::<u64>() else {
+            return Err(Error::bad_request(format!(
+                "invalid resource version: resourceVersion: Invalid value: {text:?}: \
+                 strconv.ParseUint: parsing {text:?}: invalid syntax"
+            )));
+        };
+
+        // A resource version is unsigned, so it can be well-formed and still exceed every revision.
+        let revision = Revision::try_from(number).map_err(|_| Error::too_large_version(Revision::MAX, 0))?;
+        Ok(Some(revision))
     }
 
+    /// Parses an integer parameter, if the client set it. The error has the wording of Go's `strconv`.
     pub fn number(&self, name: &str) -> Result<Option<i64>> {
-        let Some(text) = self.get(name).filter(|t| !t.is_empty()) else { return Ok(None) };
+        let Some(text) = self.non_empty(name) else { return Ok(None) };
         text.parse().map(Some).map_err(|error: ParseIntError| {
             let cause = match error.kind() {
                 IntErrorKind::PosOverflow | IntErrorKind::NegOverflow => "value out of range",

@@ -1,8 +1,8 @@
 //! Parses the options of create, update, patch and delete requests.
-#![expect(missing_docs, reason = "internal")]
 
 use kube_api_schema::error::Result;
 use kube_api_schema::field::FieldError;
+use kube_api_schema::object::list;
 use kube_api_schema::schema::FieldValidation;
 use serde_json::{Map, Value};
 
@@ -21,16 +21,20 @@ pub struct AdmissionOptions {
 /// The query parameters of a create, update or patch request.
 #[derive(Debug, Clone)]
 pub struct WriteOptions {
+    /// Whether the request is processed without being persisted.
     pub dry_run: bool,
+    /// The treatment of unknown and duplicate fields.
     pub validation: FieldValidation,
     /// The `fieldManager` parameter, or an empty string if it is unset.
     pub manager: String,
     /// Whether a server-side apply takes over conflicting fields from other managers.
     pub force: bool,
+    /// The options for admission webhooks and policies.
     pub admission: AdmissionOptions,
 }
 
 impl WriteOptions {
+    /// Parses the options as `CreateOptions`.
     pub fn parse(query: &QueryParams<'_>) -> Result<Self> {
         Self::parse_as("CreateOptions", query, Vec::new())
     }
@@ -39,44 +43,46 @@ impl WriteOptions {
     /// caller has already found.
     pub fn parse_as(kind: &str, query: &QueryParams<'_>, mut errors: Vec<FieldError>) -> Result<Self> {
         let dry_run = parse_dry_run(query.all("dryRun"), &mut errors);
-        let text = query.text("fieldValidation");
-        let validation = FieldValidation::from_parameter(text).unwrap_or_else(|| {
-            errors.push(FieldError::not_supported(
-                "fieldValidation",
-                text,
-                &["", "Ignore", "Strict", "Warn"],
-            ));
-            FieldValidation::Strict
-        });
-        ensure_valid_options(kind, errors)?;
-        let manager = query.text("fieldManager").to_owned();
-        let force = query.flag("force");
-        Ok(Self { dry_run, validation, manager, force, admission: AdmissionOptions::default() })
-    }
-}
 
-fn parse_dry_run<'a>(values: impl Iterator<Item = &'a str>, errors: &mut Vec<FieldError>) -> bool {
-    let values: Vec<&str> = values.collect();
-    if values.iter().any(|value| *value != "All") {
-        errors.push(FieldError::not_supported("dryRun", values.clone(), &["All"]));
+        let directive = query.text("fieldValidation");
+        let validation = FieldValidation::from_parameter(directive);
+        if validation.is_none() {
+            let supported = ["", "Ignore", "Strict", "Warn"];
+            errors.push(FieldError::not_supported("fieldValidation", directive, &supported));
+        }
+        ensure_valid_options(kind, errors)?;
+
+        Ok(Self {
+            dry_run,
+            validation: validation.unwrap_or(FieldValidation::Strict),
+            manager: query.text("fieldManager").to_owned(),
+            force: query.flag("force"),
+            admission: AdmissionOptions::default(),
+        })
     }
-    !values.is_empty()
 }
 
 /// The options of a delete request, from its body or its query parameters.
 #[derive(Debug, Clone, Default)]
 pub struct DeleteOptions {
+    /// The `gracePeriodSeconds` option.
     pub grace: Option<i64>,
+    /// The `propagationPolicy` option: `Foreground`, `Background` or `Orphan`.
     pub propagation: Option<String>,
+    /// The deprecated `orphanDependents` option.
     pub orphan: Option<bool>,
+    /// The precondition on the object's UID.
     pub uid: Option<String>,
+    /// The precondition on the object's `resourceVersion`.
     pub version: Option<String>,
+    /// Whether the request is processed without being persisted.
     pub dry_run: bool,
     /// Whether admission is skipped, because the server itself deletes an object that must not remain.
     /// Clients cannot set this.
     pub skip_admission: bool,
     /// Whether `ignoreStoreReadErrorWithClusterBreakingPotential` is set.
     pub ignores_read_errors: bool,
+    /// The options for admission webhooks and policies.
     pub admission: AdmissionOptions,
 }
 
@@ -84,50 +90,62 @@ impl DeleteOptions {
     /// The name of the option that deletes an unreadable object.
     pub const IGNORE_READ_ERRORS: &str = "ignoreStoreReadErrorWithClusterBreakingPotential";
 
+    /// Parses and validates the options. An option in the body takes precedence over the query parameter.
     pub fn parse(query: &QueryParams<'_>, body: Option<&Value>) -> Result<Self> {
-        let text =
-            |pointer: &str| body.and_then(|b| b.pointer(pointer)).and_then(Value::as_str).map(str::to_owned);
-        let in_query = |name: &str| query.get(name).filter(|t| !t.is_empty());
-        let grace = body.and_then(|b| b.get("gracePeriodSeconds")).and_then(Value::as_i64);
-        let body_dry_run = body.and_then(|b| b.get("dryRun")).and_then(Value::as_array);
-        let body_dry_run = body_dry_run.into_iter().flatten().filter_map(Value::as_str);
-        let body_orphan = body.and_then(|b| b.get("orphanDependents")).and_then(Value::as_bool);
+        let body = body.unwrap_or(&Value::Null);
+        let grace = body["gracePeriodSeconds"].as_i64().or(query.number("gracePeriodSeconds")?);
+        let ignores_read_errors =
+            body[Self::IGNORE_READ_ERRORS].as_bool().unwrap_or_else(|| query.flag(Self::IGNORE_READ_ERRORS));
+
         // The two options exclude each other, so either one in the body overrides both in the query.
-        let (propagation, orphan) = match (text("/propagationPolicy"), body_orphan) {
-            (None, None) => (
-                in_query("propagationPolicy").map(str::to_owned),
-                query.get("orphanDependents").map(|_| query.flag("orphanDependents")),
-            ),
-            from_body => from_body,
-        };
-        let mut errors = Vec::new();
-        let options = Self {
-            grace: grace.or(query.number("gracePeriodSeconds")?),
-            propagation,
-            orphan,
-            uid: text("/preconditions/uid"),
-            version: text("/preconditions/resourceVersion"),
-            dry_run: parse_dry_run(query.all("dryRun").chain(body_dry_run), &mut errors),
-            skip_admission: false,
-            ignores_read_errors: body
-                .and_then(|b| b.get(Self::IGNORE_READ_ERRORS)?.as_bool())
-                .unwrap_or_else(|| query.flag(Self::IGNORE_READ_ERRORS)),
-            admission: AdmissionOptions::default(),
-        };
-        errors.splice(..0, options.validate_propagation());
+        let mut propagation = body["propagationPolicy"].as_str();
+        let mut orphan = body["orphanDependents"].as_bool();
+        if propagation.is_none() && orphan.is_none() {
+            propagation = query.non_empty("propagationPolicy");
+            orphan = query.optional_flag("orphanDependents");
+        }
+
+        let mut errors = validate_propagation(propagation, orphan);
+        let body_dry_run = list(body, "/dryRun").iter().filter_map(Value::as_str);
+        let dry_run = parse_dry_run(query.all("dryRun").chain(body_dry_run), &mut errors);
         ensure_valid_options("DeleteOptions", errors)?;
-        Ok(options)
-    }
 
-    fn validate_propagation(&self) -> Vec<FieldError> {
-        const POLICIES: [&str; 4] = ["Foreground", "Background", "Orphan", "nil"];
-        let path = "propagationPolicy";
-        let Some(policy) = self.propagation.as_deref() else { return Vec::new() };
-
-        let both = "orphanDependents and deletionPropagation cannot be both set";
-        let both = self.orphan.map(|_| FieldError::invalid(path, policy, both));
-        let unknown =
-            (!POLICIES[..3].contains(&policy)).then(|| FieldError::not_supported(path, policy, &POLICIES));
-        both.into_iter().chain(unknown).collect()
+        let preconditions = &body["preconditions"];
+        Ok(Self {
+            grace,
+            propagation: propagation.map(str::to_owned),
+            orphan,
+            uid: preconditions["uid"].as_str().map(str::to_owned),
+            version: preconditions["resourceVersion"].as_str().map(str::to_owned),
+            dry_run,
+            skip_admission: false,
+            ignores_read_errors,
+            admission: AdmissionOptions::default(),
+        })
     }
+}
+
+fn validate_propagation(policy: Option<&str>, orphan: Option<bool>) -> Vec<FieldError> {
+    const PATH: &str = "propagationPolicy";
+    let mut errors = Vec::new();
+    let Some(policy) = policy else { return errors };
+
+    if orphan.is_some() {
+        let detail = "orphanDependents and deletionPropagation cannot be both set";
+        errors.push(FieldError::invalid(PATH, policy, detail));
+    }
+    if !matches!(policy, "Foreground" | "Background" | "Orphan") {
+        // In the message, `nil` stands for an unset policy. It is not a valid value.
+        errors.push(FieldError::not_supported(PATH, policy, &["Foreground", "Background", "Orphan", "nil"]));
+    }
+    errors
+}
+
+/// Returns whether the values of `dryRun` ask for a dry run, and adds an error if one is not supported.
+fn parse_dry_run<'a>(values: impl Iterator<Item = &'a str>, errors: &mut Vec<FieldError>) -> bool {
+    let values: Vec<&str> = values.collect();
+    if values.iter().any(|value| *value != "All") {
+        errors.push(FieldError::not_supported("dryRun", values.clone(), &["All"]));
+    }
+    !values.is_empty()
 }

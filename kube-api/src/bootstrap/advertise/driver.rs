@@ -18,7 +18,6 @@ use tokio::sync::Mutex;
 use super::plan::{self, AddressUpdate, DesiredEndpoints, ServerAddresses};
 use super::{EndpointReconciler, leases};
 use crate::bootstrap;
-use crate::catalog::view::StaticGroupResource;
 use crate::registry::{Registry, ResourceRequestContext};
 
 /// The interval at which an API server renews its lease and reconciles the endpoints.
@@ -26,8 +25,8 @@ const RECONCILE_INTERVAL: Duration = Duration::from_secs(10);
 /// The timeout for removing this server from the endpoints at shutdown.
 const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(5);
 const ADDRESS_TYPE: &str = "/addressType";
-const ENDPOINTS: StaticGroupResource = ("", "endpoints");
-const SLICES: StaticGroupResource = ("discovery.k8s.io", "endpointslices");
+const SLICE_GROUP: &str = "discovery.k8s.io";
+const SLICE_PLURAL: &str = "endpointslices";
 
 /// Keeps this API server listed in the endpoints of the `kubernetes` Service.
 #[derive(Debug)]
@@ -149,26 +148,28 @@ impl EndpointAdvertiser {
 }
 
 async fn write_endpoints(registry: &Registry, plan: &DesiredEndpoints) -> Result<()> {
-    let subject = |(group, plural): StaticGroupResource| {
-        let kind = registry.kind(group, "v1", plural).ok()?;
-        Some(ResourceRequestContext::new(&kind, "default", "kubernetes", User::server()))
-    };
-    // Skips a resource that is not served.
-    let endpoints = match subject(ENDPOINTS) {
+    // The EndpointSlice mirrors the Endpoints, so they are computed even if they are not served.
+    let endpoints = match service_subject(registry, "", "endpoints") {
         Some(subject) => {
             bootstrap::create_or_update(registry, &subject, |existing| plan.endpoints(existing)).await?
         }
         None => plan.endpoints(&Value::Null),
     };
-    let Some(subject) = subject(SLICES) else { return Ok(()) };
-    let existing = registry.get_cached(SLICES.0, SLICES.1, &subject.namespace, &subject.name).await?;
-    if existing.is_some_and(|existing| {
-        text(&existing, ADDRESS_TYPE) != text(&plan::slice(&existing, &endpoints), ADDRESS_TYPE)
-    }) {
+
+    let Some(subject) = service_subject(registry, SLICE_GROUP, SLICE_PLURAL) else { return Ok(()) };
+    let existing = registry.get_cached(SLICE_GROUP, SLICE_PLURAL, &subject.namespace, &subject.name).await?;
+    if let Some(existing) = existing
+        && text(&existing, ADDRESS_TYPE) != text(&plan::slice(&existing, &endpoints), ADDRESS_TYPE)
+    {
         // `addressType` is immutable, so the EndpointSlice must be recreated.
         registry.delete(&subject, &DeleteOptions::default()).await?;
     }
-    bootstrap::create_or_update(registry, &subject, |existing| plan::slice(existing, &endpoints))
-        .await
-        .map(drop)
+    bootstrap::create_or_update(registry, &subject, |existing| plan::slice(existing, &endpoints)).await?;
+    Ok(())
+}
+
+/// Returns the context for writing `default/kubernetes`, or `None` if the resource is not served.
+fn service_subject(registry: &Registry, group: &str, plural: &str) -> Option<ResourceRequestContext> {
+    let kind = registry.kind(group, "v1", plural).ok()?;
+    Some(ResourceRequestContext::new(&kind, "default", "kubernetes", User::server()))
 }

@@ -39,24 +39,34 @@ pub(crate) async fn hold_key(
     lease: &mut Option<i64>,
     encode: impl FnOnce(i64) -> Vec<u8>,
 ) -> Result<Vec<KeyValue>> {
+    // A lease that cannot be renewed may have expired, so it is replaced with a new one.
     let renewed = match *lease {
-        Some(id) => store.lease(LeaseRequest::KeepAlive { id }).await.ok().map(|_| id),
-        None => None,
+        Some(id) if store.lease(LeaseRequest::KeepAlive { id }).await.is_ok() => Some(id),
+        _ => None,
     };
-    let id = async { if let Some(id) = renewed { Ok(id) } else { grant(store).await } };
+    let id = async {
+        match renewed {
+            Some(id) => Ok(id),
+            None => grant(store).await,
+        }
+    };
     let list = async { store.list(prefix).await.map_err(Error::from) };
     let (id, listed) = tokio::try_join!(id, list)?;
     *lease = Some(id);
+
     let key = format!("{prefix}{name}");
     let listed = listed.kvs;
     let existing = listed.iter().find(|kv| kv.key == key.as_bytes());
     if existing.is_none_or(|existing| existing.lease != id) {
-        let previous = existing.and_then(|existing| decode_lease(&existing.value));
-        let previous = previous.and_then(|existing| existing.at("/metadata/generation")?.as_i64());
+        let previous = existing.and_then(|existing| lease_generation(&existing.value));
         let value = encode(previous.unwrap_or_default() + 1);
         store.put_with(PutRequest::new(key, value).with_lease(id)).await?;
     }
     Ok(listed)
+}
+
+fn lease_generation(value: &[u8]) -> Option<i64> {
+    decode_lease(value)?.at("/metadata/generation")?.as_i64()
 }
 
 /// Revokes the lease, if any, and returns the addresses of the remaining servers. A key that another process
@@ -79,15 +89,20 @@ async fn grant(store: &dyn Store) -> Result<i64> {
 }
 
 fn addresses<'v>(values: impl Iterator<Item = &'v [u8]>) -> ServerAddresses {
-    let address = |value: &[u8]| Some(text(&decode_lease(value)?, "/subsets/0/addresses/0/ip").to_owned());
-    values.filter_map(address).filter(|address| !address.is_empty()).collect()
+    values
+        .filter_map(decode_lease)
+        .map(|lease| text(&lease, "/subsets/0/addresses/0/ip").to_owned())
+        .filter(|address| !address.is_empty())
+        .collect()
 }
 
 /// Encodes a lease value, which is an `Endpoints` object without a name.
 fn encode_lease(own_address: IpAddr, generation: i64) -> Vec<u8> {
-    let subsets = json!([{"addresses": [{"ip": own_address.to_string()}]}]);
     let object = json!({
-        "kind": "Endpoints", "apiVersion": "v1", "metadata": {"generation": generation}, "subsets": subsets,
+        "kind": "Endpoints",
+        "apiVersion": "v1",
+        "metadata": {"generation": generation},
+        "subsets": [{"addresses": [{"ip": own_address.to_string()}]}],
     });
     protobuf::encode(&object).unwrap_or_else(|| object.to_string().into_bytes())
 }

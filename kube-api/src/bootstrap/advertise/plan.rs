@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use kube_api_schema::object::{field_mut, map_mut, text};
+use kube_api_schema::object::{field_mut, list, map_mut, text};
 use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Value, json};
 
@@ -60,15 +60,18 @@ pub(super) struct DesiredEndpoints {
 impl DesiredEndpoints {
     /// Returns the desired Endpoints, given the existing object or `null` if there is none.
     pub(super) fn endpoints(&self, existing: &Value) -> Value {
-        let mut object = existing_or_new(existing, "v1", "Endpoints");
-        let subset = match existing.get("subsets").and_then(Value::as_array).map(Vec::as_slice) {
-            Some([subset]) => subset,
+        // API servers write at most one subset, so Endpoints with more are rebuilt from scratch.
+        let subset = match list(existing, "/subsets") {
+            [subset] => subset,
             _ => &Value::Null,
         };
-        let current = subset.get("addresses").and_then(Value::as_array).into_iter().flatten();
-        let addresses = self.servers.apply(current.map(|address| text(address, "/ip").to_owned()).collect());
-        let ports = subset.get("ports").filter(|_| self.keeps_port).cloned();
-        let ports = ports.unwrap_or_else(|| json!([{"name": "https", "port": self.port, "protocol": "TCP"}]));
+        let addresses = self.servers.apply(subset_addresses(subset).map(str::to_owned).collect());
+        let ports = match subset.get("ports") {
+            Some(ports) if self.keeps_port => ports.clone(),
+            _ => json!([{"name": "https", "port": self.port, "protocol": "TCP"}]),
+        };
+
+        let mut object = existing_or_new(existing, "v1", "Endpoints");
         let map = map_mut(&mut object);
         let metadata = map.entry("metadata").or_insert(Value::Null);
         field_mut(metadata, "labels").insert(SKIP_MIRROR.to_owned(), "true".into());
@@ -84,21 +87,30 @@ impl DesiredEndpoints {
 /// Returns the desired EndpointSlice that mirrors `endpoints`, given the existing slice. It holds one address
 /// family, which is IPv6 only if all addresses are IPv6.
 pub(super) fn slice(existing: &Value, endpoints: &Value) -> Value {
-    let mut object = existing_or_new(existing, "discovery.k8s.io/v1", "EndpointSlice");
     let subset = endpoints.at("/subsets/0").unwrap_or(&Value::Null);
-    let addresses = subset.get("addresses").and_then(Value::as_array).into_iter().flatten();
-    let addresses: Vec<&str> = addresses.map(|address| text(address, "/ip")).collect();
-    let is_v6 = |ip: &&str| ip.parse::<IpAddr>().is_ok_and(|ip| ip.is_ipv6());
-    let has_v6 = !addresses.is_empty() && addresses.iter().all(is_v6);
-    let addresses = addresses.iter().filter(|ip| is_v6(ip) == has_v6);
-    let ready = |ip: &&str| json!({"addresses": [ip], "conditions": {"ready": true}});
-    let map = map_mut(&mut object);
-    map.insert("addressType".to_owned(), if has_v6 { "IPv6" } else { "IPv4" }.into());
-    map.insert("endpoints".to_owned(), addresses.map(ready).collect());
-    map.insert("ports".to_owned(), subset.get("ports").cloned().unwrap_or_else(|| json!([])));
+    let addresses: Vec<&str> = subset_addresses(subset).collect();
+    let is_ipv6_slice = !addresses.is_empty() && addresses.iter().all(|ip| is_ipv6(ip));
+    let address_type = if is_ipv6_slice { "IPv6" } else { "IPv4" };
+    let ready_endpoints = addresses
+        .iter()
+        .filter(|ip| is_ipv6(ip) == is_ipv6_slice)
+        .map(|ip| json!({"addresses": [ip], "conditions": {"ready": true}}));
+
+    let mut object = existing_or_new(existing, "discovery.k8s.io/v1", "EndpointSlice");
+    object["addressType"] = address_type.into();
+    object["endpoints"] = ready_endpoints.collect();
+    object["ports"] = subset.get("ports").cloned().unwrap_or_else(|| json!([]));
     let labels = json!({"kubernetes.io/service-name": "kubernetes"});
-    map_mut(map.entry("metadata").or_insert(Value::Null)).insert("labels".to_owned(), labels);
+    map_mut(&mut object["metadata"]).insert("labels".to_owned(), labels);
     object
+}
+
+fn subset_addresses(subset: &Value) -> impl Iterator<Item = &str> {
+    list(subset, "/addresses").iter().map(|address| text(address, "/ip"))
+}
+
+fn is_ipv6(address: &str) -> bool {
+    matches!(address.parse::<IpAddr>(), Ok(IpAddr::V6(_)))
 }
 
 fn existing_or_new(existing: &Value, version: &str, kind: &str) -> Value {
