@@ -111,23 +111,30 @@ impl CgroupHierarchies {
 
     /// Creates the cgroup and its parents. On cgroup v2, enables all controllers for the children of each parent.
     pub fn create(&self, group: &str) -> io::Result<()> {
-        // A node that can do without limits goes on. One that cannot has asked for this result at its start.
-        let _occupied = self.vacate(group.rsplit_once('/').map_or("", |(parent, _)| parent));
+        // The error is ignored, because a node that requires limits has checked `vacate` at startup, and any other
+        // node runs without them.
+        let parent = group.rsplit_once('/').map_or("", |(parent, _)| parent);
+        let _ = self.vacate(parent);
 
         for root in self.roots() {
             if self.is_unified() && self.v2_root() == Some(root) {
                 create_with_controllers(root, group)?;
                 continue;
             }
+
             let dir = cgroup_dir(root, group);
             fs::create_dir_all(&dir)?;
-            if self.v1.get("cpuset").is_some_and(|cpuset| cpuset == root && root.join("cpuset.cpus").exists())
-            {
+            if self.is_v1_root_of("cpuset", root) && root.join("cpuset.cpus").exists() {
                 inherit_cpuset(&dir, "cpuset.cpus")?;
                 inherit_cpuset(&dir, "cpuset.mems")?;
             }
         }
         Ok(())
+    }
+
+    /// Returns whether `root` is the mount point of the controller's cgroup v1 hierarchy.
+    fn is_v1_root_of(&self, controller: &str, root: &Path) -> bool {
+        self.v1.get(controller).is_some_and(|mount_point| mount_point == root)
     }
 
     /// Moves a process into the cgroup in every hierarchy.
@@ -150,16 +157,21 @@ impl CgroupHierarchies {
     /// Returns whether resource limits or device rules depend on a cgroup hierarchy. A failure in any other
     /// hierarchy, which this process may be unable to use, must not fail a pod.
     fn is_required(&self, root: &Path) -> bool {
-        let has_controller =
-            |controller: &str| self.v1.get(controller).is_some_and(|mount_point| mount_point == root);
-        let has_device_rules = !self.v1.contains_key("devices") && self.v2.as_deref() == Some(root);
-        self.is_unified() || has_device_rules || ["memory", "pids", "devices"].into_iter().any(has_controller)
+        // Without a v1 `devices` controller, device rules are attached to the v2 hierarchy.
+        let has_device_rules = !self.v1.contains_key("devices") && self.v2_root() == Some(root);
+        if self.is_unified() || has_device_rules {
+            return true;
+        }
+        ["memory", "pids", "devices"].into_iter().any(|controller| self.is_v1_root_of(controller, root))
     }
 
     /// Returns the root of a hierarchy in which every cgroup lists all of its processes.
     fn main(&self) -> Option<&Path> {
-        let v1 = || self.v1.get("memory").or_else(|| self.v1.values().next());
-        if self.is_unified() { self.v2.as_deref() } else { v1().map(PathBuf::as_path) }
+        if self.is_unified() {
+            return self.v2_root();
+        }
+        let root = self.v1.get("memory").or_else(|| self.v1.values().next());
+        root.map(PathBuf::as_path)
     }
 
     /// Returns the PIDs in the cgroup and its descendants.
@@ -181,21 +193,27 @@ impl CgroupHierarchies {
     /// Sends SIGKILL to all processes in the cgroup and its descendants.
     pub fn kill(&self, group: &str) {
         // Never kill the root cgroup, which contains every process on the host.
-        let below_root = path_components(group).next().is_some();
-        for pid in below_root.then(|| self.procs(group)).into_iter().flatten() {
+        if is_root_cgroup(group) {
+            return;
+        }
+
+        for pid in self.procs(group) {
             // Ignore errors: the process may have exited already.
-            let _gone = kill_process(pid, Signal::KILL);
+            let _ = kill_process(pid, Signal::KILL);
         }
     }
 
     /// Removes the cgroup and its descendants. Fails with `ResourceBusy` while a process remains.
     pub fn remove(&self, group: &str) -> io::Result<()> {
-        if path_components(group).next().is_none() {
+        if is_root_cgroup(group) {
             return Err(io::ErrorKind::InvalidInput.into());
         }
+
+        // A failure in one hierarchy does not stop the removal from the others. The first error is returned.
         let mut result = Ok(());
         for root in self.roots() {
-            result = result.and(remove_tree(&cgroup_dir(root, group)));
+            let removed = remove_tree(&cgroup_dir(root, group));
+            result = result.and(removed);
         }
         result
     }
@@ -211,14 +229,26 @@ impl CgroupHierarchies {
         let path = self.file_path(controller, group, file);
         path.and_then(|path| fs::read_to_string(path).ok()).unwrap_or_default()
     }
+
+    /// Reads a cgroup file that holds one number. Returns `None` if it is unreadable or says `max`.
+    fn read_number(&self, controller: &str, group: &str, file: &str) -> Option<u64> {
+        self.read_file(controller, group, file).trim().parse().ok()
+    }
 }
 
+/// Splits a cgroup's path, and drops `.` and `..` so that it cannot leave its hierarchy.
 fn path_components(group: &str) -> impl Iterator<Item = &str> {
     group.split('/').filter(|part| !part.is_empty() && *part != "." && *part != "..")
 }
 
+fn is_root_cgroup(group: &str) -> bool {
+    path_components(group).next().is_none()
+}
+
 fn cgroup_dir(root: &Path, group: &str) -> PathBuf {
-    path_components(group).fold(root.to_owned(), |path, part| path.join(part))
+    let mut dir = root.to_owned();
+    dir.extend(path_components(group));
+    dir
 }
 
 fn create_with_controllers(root: &Path, group: &str) -> io::Result<()> {
@@ -238,7 +268,11 @@ fn create_with_controllers(root: &Path, group: &str) -> io::Result<()> {
 /// cpuset accepts no process until it has CPUs and memory nodes.
 fn inherit_cpuset(dir: &Path, file: &str) -> io::Result<String> {
     let own = fs::read_to_string(dir.join(file))?;
-    let Some(parent) = dir.parent().filter(|_| own.trim().is_empty()) else { return Ok(own) };
+    if !own.trim().is_empty() {
+        return Ok(own);
+    }
+    let Some(parent) = dir.parent() else { return Ok(own) };
+
     let inherited = inherit_cpuset(parent, file)?;
     fs::write(dir.join(file), inherited.trim())?;
     Ok(inherited)
@@ -246,12 +280,16 @@ fn inherit_cpuset(dir: &Path, file: &str) -> io::Result<String> {
 
 /// Enables every available controller for the children of `path`, skipping controllers that cannot be enabled.
 fn enable_controllers(path: &Path) {
-    let [available, enabled] = ["cgroup.controllers", "cgroup.subtree_control"]
-        .map(|file| fs::read_to_string(path.join(file)).unwrap_or_default());
-    for controller in
-        available.split_whitespace().filter(|name| !enabled.split_whitespace().any(|other| other == *name))
-    {
-        let _refused = fs::write(path.join("cgroup.subtree_control"), format!("+{controller}"));
+    let subtree_control = path.join("cgroup.subtree_control");
+    let available = fs::read_to_string(path.join("cgroup.controllers")).unwrap_or_default();
+    let enabled = fs::read_to_string(&subtree_control).unwrap_or_default();
+
+    for controller in available.split_whitespace() {
+        if enabled.split_whitespace().any(|name| name == controller) {
+            continue;
+        }
+        // Each controller has a write of its own, so that one that is refused does not hold back the others.
+        let _ = fs::write(&subtree_control, format!("+{controller}"));
     }
 }
 
@@ -264,10 +302,15 @@ fn collect_procs(path: &Path, pids: &mut Vec<Pid>) {
 }
 
 fn find_descendant(path: &Path, name: &OsStr) -> Option<PathBuf> {
-    subdirs(path).into_iter().find_map(|dir| match dir.file_name() == Some(name) {
-        true => Some(dir),
-        false => find_descendant(&dir, name),
-    })
+    for dir in subdirs(path) {
+        if dir.file_name() == Some(name) {
+            return Some(dir);
+        }
+        if let Some(found) = find_descendant(&dir, name) {
+            return Some(found);
+        }
+    }
+    None
 }
 
 fn remove_tree(path: &Path) -> io::Result<()> {

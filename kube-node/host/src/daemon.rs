@@ -2,19 +2,25 @@
 
 #![expect(unsafe_code, reason = "rustix has no wrapper of `close_range`")]
 
+use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-/// Gives the child no file but its standard streams. It would otherwise keep the locks and pipes that this process has
-/// from its own caller, for whom the command would never end.
+/// Makes the child inherit only its standard streams.
+///
+/// It would otherwise hold the locks and pipes that this process inherited, and a caller that reads such a pipe to
+/// its end would wait forever.
 pub fn close_inherited_files(command: &mut Command) -> &mut Command {
-    let mark_close_on_exec = || {
-        // SAFETY: the call touches no memory, and closes nothing before `exec`. A seccomp filter may refuse it.
-        unsafe { libc::syscall(libc::SYS_close_range, 3, libc::c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC) };
-        Ok(())
-    };
-    // SAFETY: the closure makes one system call, which is safe between `fork` and `exec`.
+    // SAFETY: the function makes one system call, which is safe between `fork` and `exec`.
     unsafe { command.pre_exec(mark_close_on_exec) }
+}
+
+/// Marks all descriptors above stderr close-on-exec. A failure is ignored, because a seccomp filter may refuse it.
+fn mark_close_on_exec() -> io::Result<()> {
+    let first = libc::STDERR_FILENO + 1;
+    // SAFETY: the call touches no memory, and closes nothing before `exec`.
+    unsafe { libc::syscall(libc::SYS_close_range, first, libc::c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC) };
+    Ok(())
 }
 
 #[cfg(test)]

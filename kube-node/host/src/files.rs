@@ -62,8 +62,14 @@ pub fn sync_parent(path: &Path) -> io::Result<()> {
 
 /// Returns whether `dir` can be listed, and `is_expected` accepts the name of each entry.
 pub fn holds_only(dir: &Path, is_expected: impl Fn(&str) -> bool) -> bool {
-    let is_expected = |entry: fs::DirEntry| entry.file_name().to_str().is_some_and(&is_expected);
-    fs::read_dir(dir).is_ok_and(|mut entries| entries.all(|entry| entry.is_ok_and(is_expected)))
+    let Ok(entries) = fs::read_dir(dir) else { return false };
+    for entry in entries {
+        let Ok(entry) = entry else { return false };
+        if !entry.file_name().to_str().is_some_and(&is_expected) {
+            return false;
+        }
+    }
+    true
 }
 
 fn with_suffix(path: &Path, suffix: &str) -> PathBuf {

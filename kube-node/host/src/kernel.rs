@@ -9,19 +9,28 @@ pub struct KernelVersion(pub u32, pub u32);
 impl KernelVersion {
     /// Returns the running kernel's version, or 0.0 (older than any other) if it cannot be parsed.
     pub fn running() -> Self {
-        rustix::system::uname().release().to_str().ok().and_then(|text| text.parse().ok()).unwrap_or_default()
+        let uname = rustix::system::uname();
+        let release = uname.release().to_str().unwrap_or_default();
+        release.parse().unwrap_or_default()
     }
 }
 
+/// The error for a text that does not start with a major and a minor version.
+#[derive(Debug, thiserror::Error)]
+#[error("{text:?} is not a kernel version")]
+pub struct ParseKernelVersionError {
+    text: String,
+}
+
 impl FromStr for KernelVersion {
-    type Err = String;
+    type Err = ParseKernelVersionError;
 
     /// Parses versions such as `5.10` and `5.10.0-30-amd64`.
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
         let mut numbers = text.split(|c: char| !c.is_ascii_digit()).map(str::parse);
         match (numbers.next(), numbers.next()) {
             (Some(Ok(major)), Some(Ok(minor))) => Ok(Self(major, minor)),
-            _ => Err(format!("{text:?} is not a kernel version")),
+            _ => Err(ParseKernelVersionError { text: text.to_owned() }),
         }
     }
 }

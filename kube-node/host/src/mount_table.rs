@@ -1,14 +1,19 @@
-//! The mount table of this process, from `/proc/self/mountinfo` (see proc(5)). All functions do blocking I/O.
+//! The mount table of a process, from `/proc/PID/mountinfo` (see proc(5)). Reading it is blocking I/O.
 
 use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader};
 use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
 use rustix::fs::{Mode, OFlags, open};
+use rustix::process::Pid;
 
 use crate::sys::O_PATH;
+
+/// The field that separates a mount's optional tags from its filesystem's type, source and options.
+const SEPARATOR: &[u8] = b"-";
 
 /// A line of the mount table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,11 +41,29 @@ impl MountEntry {
     pub fn has_same_source(&self, other: &Self) -> bool {
         self.device == other.device && self.root == other.root
     }
+
+    /// Returns the value of one of the filesystem's `name=value` options, with the mount table's escapes intact.
+    pub fn fs_option(&self, name: &str) -> Option<&str> {
+        self.fs_options.split(',').find_map(|option| option.strip_prefix(name)?.strip_prefix('='))
+    }
 }
 
-/// Returns all mounts, in the order of their creation.
+/// Returns all mounts of this process, in the order of their creation.
 pub fn read() -> io::Result<Vec<MountEntry>> {
     Ok(parse(&fs::read("/proc/self/mountinfo")?))
+}
+
+/// Returns the first mount at `/` of a process, without reading the rest of its mount table.
+pub fn root_of(pid: Pid) -> io::Result<Option<MountEntry>> {
+    let table = File::open(format!("/proc/{}/mountinfo", pid.as_raw_pid()))?;
+    for line in BufReader::new(table).split(b'\n') {
+        if let Some(mount) = parse_line(&line?)
+            && mount.point == Path::new("/")
+        {
+            return Ok(Some(mount));
+        }
+    }
+    Ok(None)
 }
 
 /// Returns the mounts of cgroup hierarchies. Each pod's shim needs them, so the other lines, whose number grows with
@@ -52,7 +75,7 @@ pub(crate) fn read_cgroups() -> io::Result<Vec<MountEntry>> {
 }
 
 /// Parses the contents of a `mountinfo` file, and skips malformed lines.
-pub(crate) fn parse(table: &[u8]) -> Vec<MountEntry> {
+pub fn parse(table: &[u8]) -> Vec<MountEntry> {
     table.split(|byte| *byte == b'\n').filter_map(parse_line).collect()
 }
 
@@ -68,45 +91,49 @@ pub fn containing(path: &Path) -> io::Result<MountEntry> {
 
 fn parse_line(line: &[u8]) -> Option<MountEntry> {
     let fields: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
-    let tags = fields.iter().skip(6).take_while(|field| **field != b"-");
-    let has_tag = |name: &[u8]| tags.clone().any(|tag| tag.starts_with(name));
+    let [id, _parent_id, device, root, point, rest @ ..] = fields.as_slice() else { return None };
 
-    // A separator ends the optional tags. The filesystem's type, source and options follow it.
-    let mut filesystem = fields.iter().copied().skip_while(|field| *field != b"-").skip(1);
+    // The mount's own options come next, and then any number of tags.
+    let mut tags = rest.iter().copied().skip(1).take_while(|field| *field != SEPARATOR);
+    let is_shared = tags.clone().any(|tag| tag.starts_with(b"shared:"));
+    let is_slave = tags.any(|tag| tag.starts_with(b"master:"));
+
+    let mut filesystem = rest.iter().copied().skip_while(|field| *field != SEPARATOR).skip(1);
     let fs_type = filesystem.next().unwrap_or_default();
-    let fs_options = filesystem.nth(1).unwrap_or_default();
+    let _source = filesystem.next();
+    let fs_options = filesystem.next().unwrap_or_default();
 
     Some(MountEntry {
+        id: String::from_utf8_lossy(id).into_owned(),
+        device: String::from_utf8_lossy(device).into_owned(),
+        root: unescape(root),
+        point: unescape(point),
         fs_type: String::from_utf8_lossy(fs_type).into_owned(),
         fs_options: String::from_utf8_lossy(fs_options).into_owned(),
-        id: String::from_utf8_lossy(fields.first()?).into_owned(),
-        device: String::from_utf8_lossy(fields.get(2)?).into_owned(),
-        root: unescape(fields.get(3)?),
-        point: unescape(fields.get(4)?),
-        is_shared: has_tag(b"shared:"),
-        is_slave: has_tag(b"master:"),
+        is_shared,
+        is_slave,
         has_selinux_labels: fields.last()?.split(|byte| *byte == b',').any(|option| option == b"seclabel"),
     })
 }
 
-/// Decodes the octal escapes that mountinfo uses for whitespace and backslashes.
-fn unescape(point: &[u8]) -> PathBuf {
-    let mut out = Vec::new();
-    let mut rest = point;
-    while let Some((first, after)) = rest.split_first() {
-        let code = after.get(..3).filter(|_| *first == b'\\').and_then(|d| std::str::from_utf8(d).ok());
-        match code.and_then(|digits| u8::from_str_radix(digits, 8).ok()) {
-            Some(byte) => {
-                out.push(byte);
-                rest = after.get(3..).unwrap_or_default();
-            }
-            None => {
-                out.push(*first);
-                rest = after;
-            }
+/// Decodes the octal escapes that mountinfo uses for whitespace and backslashes, such as `\040`.
+fn unescape(path: &[u8]) -> PathBuf {
+    let mut decoded = Vec::new();
+    let mut rest = path;
+    while let Some((&first, after_first)) = rest.split_first() {
+        if first == b'\\'
+            && let Some((digits, after_escape)) = after_first.split_at_checked(3)
+            && let Ok(digits) = str::from_utf8(digits)
+            && let Ok(byte) = u8::from_str_radix(digits, 8)
+        {
+            decoded.push(byte);
+            rest = after_escape;
+        } else {
+            decoded.push(first);
+            rest = after_first;
         }
     }
-    PathBuf::from(OsString::from_vec(out))
+    PathBuf::from(OsString::from_vec(decoded))
 }
 
 #[cfg(test)]

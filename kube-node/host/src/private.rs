@@ -30,7 +30,12 @@ pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
 pub fn replace_unsynced(path: &Path, content: &[u8]) -> io::Result<()> {
     let temp = path.with_file_name(format!(".{}.tmp", path.file_name().unwrap_or_default().display()));
     let written = create_private_file(&temp)?.write_all(content);
-    written.and_then(|()| fs::rename(&temp, path)).inspect_err(|_| _ = fs::remove_file(&temp))
+    let replaced = written.and_then(|()| fs::rename(&temp, path));
+    if replaced.is_err() {
+        // The first error is the one to report, and the next call overwrites a file that is left behind.
+        let _ = fs::remove_file(&temp);
+    }
+    replaced
 }
 
 #[cfg(test)]

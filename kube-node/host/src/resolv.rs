@@ -20,10 +20,14 @@ pub fn read(file: &Path) -> DnsConfig {
 /// reach a stub resolver on the host's loopback, so it gets the stub's upstream nameservers or, if those are
 /// unknown, `cluster_dns`, which forwards to the stub.
 pub fn for_pods(file: &Path, cluster_dns: &[IpAddr]) -> DnsConfig {
-    let upstreams = STUB_UPSTREAM_FILES.iter().filter(|_| file == Path::new(DEFAULT_RESOLV_CONF));
-    without_stub(read(file), upstreams.map(|file| read(Path::new(file))), cluster_dns)
+    // The stub's upstream files say nothing about a loopback nameserver in another file.
+    let upstream_files: &[&str] =
+        if file == Path::new(DEFAULT_RESOLV_CONF) { &STUB_UPSTREAM_FILES } else { &[] };
+    let upstreams = upstream_files.iter().map(|file| read(Path::new(file)));
+    without_stub(read(file), upstreams, cluster_dns)
 }
 
+/// Replaces the loopback nameservers of `host`, unless there is no alternative to them.
 fn without_stub(
     host: DnsConfig,
     upstreams: impl Iterator<Item = DnsConfig>,
@@ -32,11 +36,19 @@ fn without_stub(
     if !host.servers.iter().any(|server| is_loopback(server)) {
         return host;
     }
-    let remote = |dns: DnsConfig| dns.servers.into_iter().filter(|server| !is_loopback(server)).collect();
-    let mut choices = [host.clone()].into_iter().chain(upstreams).map(remote);
-    let servers = choices.find(|servers: &Vec<String>| !servers.is_empty());
-    let servers = servers.or_else(|| Some(cluster_dns.iter().map(IpAddr::to_string).collect()));
-    DnsConfig { servers: servers.filter(|servers| !servers.is_empty()).unwrap_or(host.servers), ..host }
+
+    for candidate in std::iter::once(host.clone()).chain(upstreams) {
+        let mut servers = candidate.servers;
+        servers.retain(|server| !is_loopback(server));
+        if !servers.is_empty() {
+            return DnsConfig { servers, ..host };
+        }
+    }
+
+    if cluster_dns.is_empty() {
+        return host;
+    }
+    DnsConfig { servers: cluster_dns.iter().map(IpAddr::to_string).collect(), ..host }
 }
 
 /// Returns all non-loopback nameservers that the host uses.
@@ -57,12 +69,15 @@ pub(crate) fn parse_resolv_conf(text: &str) -> DnsConfig {
     let mut dns = DnsConfig::default();
     for line in text.lines() {
         let mut words = line.split_whitespace();
-        let kind = words.next().unwrap_or_default();
-        let rest = words.map(str::to_owned);
-        match kind {
-            "nameserver" => dns.servers.extend(rest.take(1)),
-            "search" | "domain" => dns.searches = rest.filter_map(|name| search_domain(&name)).collect(),
-            "options" => rest.for_each(|option| set_option(&mut dns.options, option)),
+        let keyword = words.next().unwrap_or_default();
+        match keyword {
+            "nameserver" if let Some(server) = words.next() => dns.servers.push(server.to_owned()),
+            "search" | "domain" => dns.searches = words.filter_map(search_domain).collect(),
+            "options" => {
+                for option in words {
+                    set_option(&mut dns.options, option);
+                }
+            }
             _ => {}
         }
     }
@@ -71,12 +86,17 @@ pub(crate) fn parse_resolv_conf(text: &str) -> DnsConfig {
 
 /// Removes a search domain's final dot. Returns `None` for the root domain, which breaks musl's resolver.
 fn search_domain(name: &str) -> Option<String> {
-    (name != ".").then(|| name.trim_suffix('.').to_owned())
+    if name == "." {
+        return None;
+    }
+    Some(name.trim_suffix('.').to_owned())
 }
 
-fn set_option(options: &mut Vec<String>, option: String) {
-    options.retain(|earlier| earlier.split(':').next() != option.split(':').next());
-    options.push(option);
+/// Adds an option such as `ndots:2`, which replaces an earlier one of the same name.
+fn set_option(options: &mut Vec<String>, option: &str) {
+    let name = option.split(':').next();
+    options.retain(|earlier| earlier.split(':').next() != name);
+    options.push(option.to_owned());
 }
 
 #[cfg(test)]

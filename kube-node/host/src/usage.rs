@@ -145,21 +145,28 @@ impl Walk {
 
         let parent = current.open_parent().ok()?;
         let stat = fstat(&parent).ok()?;
-        (stat.st_dev == self.top.st_dev && stat.st_ino == level.inode).then_some(parent)
+        if stat.st_dev != self.top.st_dev || stat.st_ino != level.inode {
+            return None;
+        }
+        Some(parent)
     }
 }
 
 /// Measures the deleted files that `processes` keep open on the file system of `disk`. Blocks.
 pub fn measure_deleted_files(processes: &[Pid], disk: &Path) -> DirUsage {
-    // An overlay has a device number of its own, but reports the size of the file system below it.
-    let size_of_disk = |path: &Path| statvfs(path).ok().map(|found| (found.f_blocks, found.f_frsize));
-    let disk_size = size_of_disk(disk);
+    // File systems are compared by size, because an overlay has a device number of its own, but reports the size of
+    // the file system below it.
+    let disk_size = file_system_size(disk);
 
-    let dirs =
-        processes.iter().filter_map(|pid| std::fs::read_dir(format!("/proc/{}/fd", pid.as_raw_pid())).ok());
+    // A process or a descriptor that has gone away meanwhile is skipped.
+    let descriptors = processes
+        .iter()
+        .filter_map(|pid| std::fs::read_dir(format!("/proc/{}/fd", pid.as_raw_pid())).ok())
+        .flat_map(|entries| entries.filter_map(Result::ok));
+
     let mut seen = BTreeSet::new();
     let mut total = DirUsage::default();
-    for descriptor in dirs.flatten().flatten().take(MAX_DESCRIPTORS) {
+    for descriptor in descriptors.take(MAX_DESCRIPTORS) {
         // Reading the link does not reach the file's own file system, which may hang.
         let path = descriptor.path();
         if !path.read_link().is_ok_and(|target| target.as_os_str().as_bytes().ends_with(b" (deleted)")) {
@@ -167,15 +174,29 @@ pub fn measure_deleted_files(processes: &[Pid], disk: &Path) -> DirUsage {
         }
 
         let Ok(stat) = rustix::fs::stat(&path) else { continue };
-        if stat.st_nlink == 0 && size_of_disk(&path) == disk_size && seen.insert((stat.st_dev, stat.st_ino)) {
+        if stat.st_nlink != 0 || file_system_size(&path) != disk_size {
+            continue;
+        }
+
+        // Several descriptors can refer to one file.
+        let is_new = seen.insert((stat.st_dev, stat.st_ino));
+        if is_new {
             total = total + DirUsage { bytes: allocated_bytes(&stat), files: 1 };
         }
     }
     total
 }
 
+/// Returns the block count and the block size of the file system that `path` is on.
+fn file_system_size(path: &Path) -> Option<(u64, u64)> {
+    let stat = statvfs(path).ok()?;
+    Some((stat.f_blocks, stat.f_frsize))
+}
+
 fn allocated_bytes(stat: &Stat) -> u64 {
-    u64::try_from(stat.st_blocks).unwrap_or(0) * 512
+    /// The unit of `st_blocks`, whatever the file system's block size.
+    const BLOCK_BYTES: u64 = 512;
+    u64::try_from(stat.st_blocks).unwrap_or(0) * BLOCK_BYTES
 }
 
 #[cfg(test)]

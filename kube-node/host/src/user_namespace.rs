@@ -31,7 +31,12 @@ impl UserNamespace {
         let uids = IdMap::parse(&read("uid_map")?);
         let gids = IdMap::parse(&read("gid_map")?);
         let allows_setgroups = read("setgroups").is_none_or(|text| text.trim() != "deny");
-        (uids.last() < u32::MAX - 1).then_some(Self { uids, gids, allows_setgroups })
+
+        // The initial namespace maps every valid ID, which is all but `u32::MAX`.
+        if uids.last() >= u32::MAX - 1 {
+            return None;
+        }
+        Some(Self { uids, gids, allows_setgroups })
     }
 }
 
@@ -42,13 +47,16 @@ pub struct IdMap(Vec<Range<u32>>);
 impl IdMap {
     /// Parses the content of `uid_map` or `gid_map`.
     pub fn parse(text: &str) -> Self {
-        let range = |line: &str| {
-            let mut numbers = line.split_whitespace().map(|number| number.parse::<u32>().ok());
-            let first = numbers.next()??;
-            let count = numbers.nth(1)??;
-            Some(first..first.saturating_add(count))
-        };
-        Self(text.lines().filter_map(range).collect())
+        Self(text.lines().filter_map(Self::parse_line).collect())
+    }
+
+    /// Returns the IDs inside the namespace that one line maps.
+    fn parse_line(line: &str) -> Option<Range<u32>> {
+        let mut fields = line.split_whitespace();
+        let first: u32 = fields.next()?.parse().ok()?;
+        let _first_outside = fields.next()?;
+        let count: u32 = fields.next()?.parse().ok()?;
+        Some(first..first.saturating_add(count))
     }
 
     pub fn contains(&self, id: u32) -> bool {

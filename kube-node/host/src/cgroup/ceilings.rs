@@ -57,12 +57,14 @@ impl CgroupHierarchies {
 
     /// Returns how many processes and threads the kernel and a cgroup's ancestors let it have, or 0 if that is unknown.
     pub fn pids_ceiling(&self, group: &str) -> u64 {
-        let sysctl =
-            |name| fs::read_to_string(Path::new("/proc/sys/kernel").join(name)).ok()?.trim().parse().ok();
-        let Some(mut ceiling) = sysctl("pid_max") else { return 0 };
-        let of_cgroups = ancestors(group).filter_map(|group| self.read_number("pids", group, "pids.max"));
-        for limit in of_cgroups.chain(sysctl("threads-max")) {
+        let Some(mut ceiling) = read_kernel_sysctl("pid_max") else { return 0 };
+        if let Some(limit) = read_kernel_sysctl("threads-max") {
             ceiling = limit.min(ceiling);
+        }
+        for ancestor in ancestors(group) {
+            if let Some(limit) = self.read_number("pids", ancestor, "pids.max") {
+                ceiling = limit.min(ceiling);
+            }
         }
 
         // All processes in a user namespace count towards the limit of the user who created it.
@@ -85,18 +87,25 @@ impl CgroupHierarchies {
             return None;
         }
 
-        let sum = |keys: &[&str]| keys.iter().map(|key| keyed_value(&stat, key)).sum::<u64>();
         if !self.is_unified() {
-            // The total usage of cgroup v1 includes kernel caches, whose size it does not tell.
-            return Some(sum(&["total_active_anon", "total_inactive_anon", "total_unevictable"]));
+            // The total usage of cgroup v1 includes kernel caches, whose size it does not report.
+            return Some(sum_of(&stat, &["total_active_anon", "total_inactive_anon", "total_unevictable"]));
         }
-        let current = self.read_number("memory", group, "memory.current")?;
-        Some(current.saturating_sub(sum(&["active_file", "inactive_file", "slab_reclaimable"])))
-    }
 
-    fn read_number(&self, controller: &str, group: &str, file: &str) -> Option<u64> {
-        self.read_file(controller, group, file).trim().parse().ok()
+        let current = self.read_number("memory", group, "memory.current")?;
+        let caches = sum_of(&stat, &["active_file", "inactive_file", "slab_reclaimable"]);
+        Some(current.saturating_sub(caches))
     }
+}
+
+/// Adds up the values of `keys` in a flat-keyed cgroup file.
+fn sum_of(stat: &str, keys: &[&str]) -> u64 {
+    keys.iter().map(|key| keyed_value(stat, key)).sum()
+}
+
+fn read_kernel_sysctl(name: &str) -> Option<u64> {
+    let text = fs::read_to_string(Path::new("/proc/sys/kernel").join(name)).ok()?;
+    text.trim().parse().ok()
 }
 
 fn headrooms(group: &str, read: impl Fn(&str) -> Option<Headroom>) -> Vec<Headroom> {

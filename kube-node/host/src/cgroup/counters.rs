@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::{CgroupHierarchies, usage::keyed_value};
+use super::CgroupHierarchies;
+use super::usage::{keyed_value, nested_value};
 
 /// CPU throttling, memory and block I/O counters of a cgroup. Unreadable values are zero.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,22 +44,9 @@ impl CgroupHierarchies {
 fn read_v1_counters(read: impl Fn(&str, &str) -> String) -> CgroupCounters {
     let cpu = read("cpu", "cpu.stat");
     let memory = read("memory", "memory.stat");
-    let [counts, bytes] = ["io_serviced", "io_service_bytes"]
-        .map(|name| read("blkio", &format!("blkio.throttle.{name}_recursive")));
-    let device_io = |device: &str| {
-        let [read, write] = ["Read", "Write"].map(|kind| format!("{device} {kind}"));
-        let reads = keyed_value(&counts, &read);
-        let writes = keyed_value(&counts, &write);
-        (
-            device.to_owned(),
-            BlockIoCounters {
-                reads,
-                writes,
-                read_bytes: keyed_value(&bytes, &read),
-                written_bytes: keyed_value(&bytes, &write),
-            },
-        )
-    };
+    let operations = read("blkio", "blkio.throttle.io_serviced_recursive");
+    let bytes = read("blkio", "blkio.throttle.io_service_bytes_recursive");
+
     CgroupCounters {
         periods: keyed_value(&cpu, "nr_periods"),
         throttled_periods: keyed_value(&cpu, "nr_throttled"),
@@ -68,21 +56,35 @@ fn read_v1_counters(read: impl Fn(&str, &str) -> String) -> CgroupCounters {
         cache: keyed_value(&memory, "total_cache"),
         swap: keyed_value(&memory, "total_swap"),
         oom_kills: keyed_value(&read("memory", "memory.oom_control"), "oom_kill"),
-        io: counts.lines().filter_map(|line| Some(device_io(line.split_once(" Read ")?.0))).collect(),
+        io: parse_v1_io(&operations, &bytes),
     }
+}
+
+/// Parses the two `blkio` files, whose lines look like `8:0 Read 512`.
+fn parse_v1_io(operations: &str, bytes: &str) -> BTreeMap<String, BlockIoCounters> {
+    let mut devices = BTreeMap::new();
+    for line in operations.lines() {
+        // A device has several lines, and exactly one of them is for reads.
+        let Some((device, _)) = line.split_once(" Read ") else { continue };
+
+        let read_key = format!("{device} Read");
+        let write_key = format!("{device} Write");
+        let counters = BlockIoCounters {
+            reads: keyed_value(operations, &read_key),
+            read_bytes: keyed_value(bytes, &read_key),
+            writes: keyed_value(operations, &write_key),
+            written_bytes: keyed_value(bytes, &write_key),
+        };
+        devices.insert(device.to_owned(), counters);
+    }
+    devices
 }
 
 fn read_v2_counters(read: impl Fn(&str, &str) -> String) -> CgroupCounters {
     let cpu = read("cpu", "cpu.stat");
     let max = read("cpu", "cpu.max");
     let (quota, period) = max.trim().split_once(' ').unwrap_or_default();
-    let device_io = |line: &str| {
-        let (device, pairs) = line.split_once(' ')?;
-        let number =
-            |key: &str| pairs.split(' ').find_map(|pair| pair.strip_prefix(key)?.parse().ok()).unwrap_or(0);
-        let [reads, read_bytes, writes, written_bytes] = ["rios=", "rbytes=", "wios=", "wbytes="].map(number);
-        Some((device.to_owned(), BlockIoCounters { reads, read_bytes, writes, written_bytes }))
-    };
+
     CgroupCounters {
         periods: keyed_value(&cpu, "nr_periods"),
         throttled_periods: keyed_value(&cpu, "nr_throttled"),
@@ -92,8 +94,20 @@ fn read_v2_counters(read: impl Fn(&str, &str) -> String) -> CgroupCounters {
         cache: keyed_value(&read("memory", "memory.stat"), "file"),
         swap: read("memory", "memory.swap.current").trim().parse().unwrap_or(0),
         oom_kills: keyed_value(&read("memory", "memory.events"), "oom_kill"),
-        io: read("io", "io.stat").lines().filter_map(device_io).collect(),
+        io: read("io", "io.stat").lines().filter_map(parse_v2_io_line).collect(),
     }
+}
+
+/// Parses a line of `io.stat`, such as `8:0 rbytes=512 wbytes=8192 rios=1 wios=2`.
+fn parse_v2_io_line(line: &str) -> Option<(String, BlockIoCounters)> {
+    let (device, fields) = line.split_once(' ')?;
+    let counters = BlockIoCounters {
+        reads: nested_value(fields, "rios").unwrap_or(0),
+        read_bytes: nested_value(fields, "rbytes").unwrap_or(0),
+        writes: nested_value(fields, "wios").unwrap_or(0),
+        written_bytes: nested_value(fields, "wbytes").unwrap_or(0),
+    };
+    Some((device.to_owned(), counters))
 }
 
 #[cfg(test)]

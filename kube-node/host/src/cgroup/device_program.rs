@@ -30,8 +30,13 @@ const REG_ACCESS: u8 = 3;
 const REG_MAJOR: u8 = 4;
 const REG_MINOR: u8 = 5;
 
-/// The access bits for mknod, read and write.
-const ACCESS_ALL: i32 = 7;
+// The kernel's `BPF_DEVCG_DEV_*` and `BPF_DEVCG_ACC_*` values.
+const DEVICE_BLOCK: i32 = 1;
+const DEVICE_CHARACTER: i32 = 2;
+const ACCESS_MKNOD: i32 = 1;
+const ACCESS_READ: i32 = 2;
+const ACCESS_WRITE: i32 = 4;
+const ACCESS_ALL: i32 = ACCESS_MKNOD | ACCESS_READ | ACCESS_WRITE;
 
 fn instruction(code: u8, target: u8, source: u8, offset: i16, value: i32) -> BpfInstruction {
     let registers = if cfg!(target_endian = "big") { target << 4 | source } else { source << 4 | target };
@@ -70,33 +75,56 @@ fn verdict(allow: bool) -> [BpfInstruction; 2] {
 
 /// Returns a rule's match instructions, which jump over the following verdict if the rule does not match.
 fn conditions(rule: &DeviceRule) -> Vec<BpfInstruction> {
-    let unless = |register, value| instruction(JUMP_UNLESS_EQUAL, register, 0, 0, value);
-    let number = |number: u32| i32::try_from(number).unwrap_or(-1);
-    let mut tests = Vec::new();
-    tests
-        .extend(rule.kind.map(|kind| unless(REG_DEVICE_TYPE, if kind == DeviceKind::Block { 1 } else { 2 })));
-    let others = ACCESS_ALL & !access_bits(&rule.access);
-    if others != 0 {
-        tests.extend([
+    let mut checks = Vec::new();
+    match rule.kind {
+        Some(DeviceKind::Block) => checks.push(jump_unless_equal(REG_DEVICE_TYPE, DEVICE_BLOCK)),
+        Some(DeviceKind::Character) => checks.push(jump_unless_equal(REG_DEVICE_TYPE, DEVICE_CHARACTER)),
+        None => {}
+    }
+
+    // The rule matches only if it lists every kind of access that is requested.
+    let unlisted_access = ACCESS_ALL & !access_bits(&rule.access);
+    if unlisted_access != 0 {
+        checks.extend([
             instruction(MOVE, REG_CONTEXT, REG_ACCESS, 0, 0),
-            instruction(AND, REG_CONTEXT, 0, 0, others),
-            unless(REG_CONTEXT, 0),
+            instruction(AND, REG_CONTEXT, 0, 0, unlisted_access),
+            jump_unless_equal(REG_CONTEXT, 0),
         ]);
     }
-    tests.extend(rule.major.map(|major| unless(REG_MAJOR, number(major))));
-    tests.extend(rule.minor.map(|minor| unless(REG_MINOR, number(minor))));
-    for (remaining, test) in tests.iter_mut().rev().enumerate() {
-        if test.code == JUMP_UNLESS_EQUAL {
+
+    // No device has the number -1, so a number that is out of range matches nothing.
+    if let Some(major) = rule.major {
+        checks.push(jump_unless_equal(REG_MAJOR, i32::try_from(major).unwrap_or(-1)));
+    }
+    if let Some(minor) = rule.minor {
+        checks.push(jump_unless_equal(REG_MINOR, i32::try_from(minor).unwrap_or(-1)));
+    }
+
+    for (remaining, check) in checks.iter_mut().rev().enumerate() {
+        if check.code == JUMP_UNLESS_EQUAL {
             // Jump over the remaining checks and the two verdict instructions.
-            test.offset = i16::try_from(remaining + 2).unwrap_or(i16::MAX);
+            check.offset = i16::try_from(remaining + 2).unwrap_or(i16::MAX);
         }
     }
-    tests
+    checks
+}
+
+/// Returns a conditional jump whose offset the caller still has to set.
+fn jump_unless_equal(register: u8, value: i32) -> BpfInstruction {
+    instruction(JUMP_UNLESS_EQUAL, register, 0, 0, value)
 }
 
 fn access_bits(letters: &str) -> i32 {
-    let bit = |(letter, bit)| if letters.contains(letter) { bit } else { 0 };
-    [('m', 1), ('r', 2), ('w', 4)].map(bit).iter().sum()
+    let mut bits = 0;
+    for letter in letters.chars() {
+        match letter {
+            'm' => bits |= ACCESS_MKNOD,
+            'r' => bits |= ACCESS_READ,
+            'w' => bits |= ACCESS_WRITE,
+            _ => {}
+        }
+    }
+    bits
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! The rule of cgroup v2 that only leaves have processes: a cgroup with processes passes on no controllers.
+//! Moves processes into leaf cgroups, to satisfy the "no internal processes" rule of cgroup v2: a cgroup that has
+//! processes cannot enable controllers for its children.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -21,12 +22,19 @@ impl CgroupHierarchies {
     /// Any other cgroup belongs to another manager.
     ///
     /// # Errors
-    /// Names the cgroup that keeps its processes, and the remedy.
+    /// Fails if a cgroup's processes cannot be moved. The message names that cgroup and the remedy.
     pub fn vacate(&self, group: &str) -> io::Result<()> {
-        let Some(root) = self.v2_root().filter(|_| self.is_unified()) else { return Ok(()) };
-        let dir = cgroup_dir(root, group);
+        if !self.is_unified() {
+            return Ok(());
+        }
+        let Some(root) = self.v2_root() else { return Ok(()) };
+        let group_dir = cgroup_dir(root, group);
 
-        for dir in dir.ancestors().take_while(|dir| dir.starts_with(root)).filter(|dir| is_occupied(dir)) {
+        for dir in group_dir.ancestors().take_while(|dir| dir.starts_with(root)) {
+            if !is_occupied(dir) {
+                continue;
+            }
+
             let is_ours = (dir == root && self.is_namespace_root) || is_alone_in(dir);
             let moved = if is_ours { move_to_leaf(dir) } else { Err(io::Error::other("they are not ours")) };
 
@@ -80,17 +88,21 @@ fn move_to_leaf(dir: &Path) -> io::Result<()> {
         if pids.is_empty() {
             return Ok(());
         }
-        pids.iter().try_for_each(|pid| move_process(pid, &leaf))?;
+        for pid in &pids {
+            move_process(pid, &leaf)?;
+        }
     }
     Err(io::Error::other("new ones keep arriving"))
 }
 
 fn move_process(pid: &str, leaf: &Path) -> io::Result<()> {
+    // The kernel lists a process outside of this PID namespace as 0, and writing 0 would move this process.
     if pid == "0" {
         return Err(io::Error::other("one is in another PID namespace"));
     }
 
     match fs::write(leaf.join("cgroup.procs"), pid) {
+        // The process has exited since it was listed.
         Err(error) if Errno::from_io_error(&error) == Some(Errno::SRCH) => Ok(()),
         moved => moved,
     }

@@ -17,8 +17,16 @@ struct CgroupSetting {
     value: String,
 }
 
-/// The swap limit files: memory plus swap in cgroup v1, swap alone in cgroup v2.
-const SWAP_LIMIT_FILES: [&str; 2] = ["memory.memsw.limit_in_bytes", "memory.swap.max"];
+/// The cgroup v1 limit on memory plus swap.
+const V1_SWAP_LIMIT_FILE: &str = "memory.memsw.limit_in_bytes";
+/// The cgroup v2 limit on swap alone.
+const V2_SWAP_LIMIT_FILE: &str = "memory.swap.max";
+const SWAP_LIMIT_FILES: [&str; 2] = [V1_SWAP_LIMIT_FILE, V2_SWAP_LIMIT_FILE];
+
+/// The largest page size. The kernel rounds memory limits down to whole pages.
+const MAX_PAGE_SIZE: u64 = 64 << 10;
+/// The kernel's default CFS period in microseconds.
+const DEFAULT_PERIOD: u64 = 100_000;
 
 fn set(controller: &'static str, file: impl Into<String>, value: impl ToString) -> CgroupSetting {
     CgroupSetting { controller, file: file.into(), value: value.to_string() }
@@ -35,35 +43,46 @@ impl CgroupHierarchies {
     pub fn apply_limits(&self, group: &str, resources: &Resources) -> io::Result<()> {
         // The memory limit must not exceed the memory+swap limit. When both increase, the first write fails
         // until the second is done, so retry failed writes.
-        let write_fails = |setting: &CgroupSetting| self.write_setting(group, setting).is_err();
-        let retries: Vec<CgroupSetting> = self.settings(resources).into_iter().filter(write_fails).collect();
-        retries.iter().try_for_each(|setting| self.write_setting(group, setting))
+        let mut failed = Vec::new();
+        for setting in self.settings(resources) {
+            if self.write_setting(group, &setting).is_err() {
+                failed.push(setting);
+            }
+        }
+
+        for setting in &failed {
+            self.write_setting(group, setting)?;
+        }
+        Ok(())
     }
 
     /// Returns whether a cgroup already has these limits. An optional limit whose cgroup file the kernel
     /// lacks counts as applied.
     pub fn has_limits(&self, group: &str, resources: &Resources) -> bool {
-        /// The largest page size. The kernel rounds memory limits down to whole pages.
-        const MAX_PAGE_SIZE: u64 = 64 << 10;
-        self.settings(resources).iter().all(|CgroupSetting { controller, file, value }| {
-            let actual = self.read_file(controller, group, file);
-            match (actual.trim().parse::<u64>(), value.parse::<u64>()) {
-                (Ok(actual), Ok(value)) if file.starts_with("memory.") => {
-                    actual.abs_diff(value) < MAX_PAGE_SIZE
-                }
-                _ if actual.is_empty() => {
-                    is_optional(controller, file) || self.file_path(controller, group, file).is_none()
-                }
-                _ => actual.trim() == value,
-            }
-        })
+        self.settings(resources).iter().all(|setting| self.has_setting(group, setting))
+    }
+
+    fn has_setting(&self, group: &str, setting: &CgroupSetting) -> bool {
+        let CgroupSetting { controller, file, value } = setting;
+        let actual = self.read_file(controller, group, file);
+        if actual.is_empty() {
+            return is_optional(controller, file) || self.file_path(controller, group, file).is_none();
+        }
+
+        if file.starts_with("memory.")
+            && let Ok(actual_bytes) = actual.trim().parse::<u64>()
+            && let Ok(desired_bytes) = value.parse::<u64>()
+        {
+            return actual_bytes.abs_diff(desired_bytes) < MAX_PAGE_SIZE;
+        }
+        actual.trim() == value
     }
 
     /// Returns whether swap can be limited. On cgroup v2 the root has no swap limit file, so its children are
     /// checked too.
     pub fn supports_swap_limit(&self) -> bool {
-        let has = |root: &Path| SWAP_LIMIT_FILES.iter().any(|file| root.join(file).exists());
-        self.main().is_some_and(|root| has(root) || subdirs(root).iter().any(|group| has(group)))
+        let Some(root) = self.main() else { return false };
+        has_swap_limit_file(root) || subdirs(root).iter().any(|dir| has_swap_limit_file(dir))
     }
 
     /// Sets `memory.swappiness` to 0 on cgroup v1. Child cgroups created afterwards inherit it, even those
@@ -76,11 +95,8 @@ impl CgroupHierarchies {
         }
     }
 
-    fn write_setting(
-        &self,
-        group: &str,
-        CgroupSetting { controller, file, value }: &CgroupSetting,
-    ) -> io::Result<()> {
+    fn write_setting(&self, group: &str, setting: &CgroupSetting) -> io::Result<()> {
+        let CgroupSetting { controller, file, value } = setting;
         let Some(path) = self.file_path(controller, group, file) else { return Ok(()) };
         if (is_optional(controller, file) && !path.exists()) || self.is_undelegated(file) {
             return Ok(());
@@ -98,13 +114,19 @@ impl CgroupHierarchies {
 
     fn settings(&self, resources: &Resources) -> Vec<CgroupSetting> {
         let mut settings = if self.is_unified() { v2_settings(resources) } else { v1_settings(resources) };
-        for (file, value) in [("cpuset.cpus", &resources.cpu.cpus), ("cpuset.mems", &resources.cpu.mems)] {
-            settings.extend((!value.is_empty()).then(|| set("cpuset", file, value)));
+
+        // The remaining files have the same names in both versions.
+        if !resources.cpu.cpus.is_empty() {
+            settings.push(set("cpuset", "cpuset.cpus", &resources.cpu.cpus));
         }
-        settings.extend(resources.pids.as_ref().map(|pids| match pids.limit {
-            ..=0 => set("pids", "pids.max", "max"),
-            limit => set("pids", "pids.max", limit),
-        }));
+        if !resources.cpu.mems.is_empty() {
+            settings.push(set("cpuset", "cpuset.mems", &resources.cpu.mems));
+        }
+        match &resources.pids {
+            Some(pids) if pids.limit > 0 => settings.push(set("pids", "pids.max", pids.limit)),
+            Some(_) => settings.push(set("pids", "pids.max", "max")),
+            None => {}
+        }
         settings
     }
 
@@ -145,14 +167,23 @@ fn attach_rules(_: &Path, _: &[DeviceRule]) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
+fn has_swap_limit_file(dir: &Path) -> bool {
+    SWAP_LIMIT_FILES.iter().any(|file| dir.join(file).exists())
+}
+
 fn v1_settings(resources: &Resources) -> Vec<CgroupSetting> {
-    let cpu = &resources.cpu;
     let mut settings = Vec::new();
-    settings.extend(resources.memory.limit.map(|limit| set("memory", "memory.limit_in_bytes", limit)));
-    settings.extend(
-        resources.memory.swap.map(|memory_and_swap| set("memory", SWAP_LIMIT_FILES[0], memory_and_swap)),
-    );
-    settings.extend(cpu.shares.map(|shares| set("cpu", "cpu.shares", shares)));
+    if let Some(limit) = resources.memory.limit {
+        settings.push(set("memory", "memory.limit_in_bytes", limit));
+    }
+    if let Some(memory_and_swap) = resources.memory.swap {
+        settings.push(set("memory", V1_SWAP_LIMIT_FILE, memory_and_swap));
+    }
+
+    let cpu = &resources.cpu;
+    if let Some(shares) = cpu.shares {
+        settings.push(set("cpu", "cpu.shares", shares));
+    }
     if let Some(quota) = cpu.quota {
         settings.push(set("cpu", "cpu.cfs_period_us", cpu.period.unwrap_or(DEFAULT_PERIOD)));
         settings.push(set("cpu", "cpu.cfs_quota_us", quota));
@@ -164,46 +195,70 @@ fn v1_settings(resources: &Resources) -> Vec<CgroupSetting> {
 }
 
 fn v2_settings(resources: &Resources) -> Vec<CgroupSetting> {
-    let or_max = |value: i64| if value < 0 { "max".to_owned() } else { value.to_string() };
-    let cpu = &resources.cpu;
     let mut settings = Vec::new();
-    settings.extend(resources.memory.limit.map(|limit| set("memory", "memory.max", or_max(limit))));
-    if let Memory { limit: Some(limit), swap: Some(memory_and_swap) } = resources.memory
-        && !resources.unified.contains_key(SWAP_LIMIT_FILES[1])
-    {
-        let swap =
-            if limit < 0 || memory_and_swap < 0 { -1 } else { memory_and_swap.saturating_sub(limit).max(0) };
-        settings.push(set("memory", SWAP_LIMIT_FILES[1], or_max(swap)));
+    if let Some(limit) = resources.memory.limit {
+        settings.push(set("memory", "memory.max", v2_limit(limit)));
     }
-    settings.extend(cpu.shares.map(|shares| set("cpu", "cpu.weight", shares_to_weight(shares))));
-    let period = cpu.period.unwrap_or(DEFAULT_PERIOD);
-    settings.extend(cpu.quota.map(|quota| set("cpu", "cpu.max", format!("{} {period}", or_max(quota)))));
+    // The OCI spec limits memory plus swap, but cgroup v2 limits swap alone. An explicit swap limit wins.
+    if let Memory { limit: Some(limit), swap: Some(memory_and_swap) } = resources.memory
+        && !resources.unified.contains_key(V2_SWAP_LIMIT_FILE)
+    {
+        let is_unlimited = limit < 0 || memory_and_swap < 0;
+        let swap = if is_unlimited { -1 } else { memory_and_swap.saturating_sub(limit).max(0) };
+        settings.push(set("memory", V2_SWAP_LIMIT_FILE, v2_limit(swap)));
+    }
+
+    let cpu = &resources.cpu;
+    if let Some(shares) = cpu.shares {
+        settings.push(set("cpu", "cpu.weight", shares_to_weight(shares)));
+    }
+    if let Some(quota) = cpu.quota {
+        let period = cpu.period.unwrap_or(DEFAULT_PERIOD);
+        settings.push(set("cpu", "cpu.max", format!("{} {period}", v2_limit(quota))));
+    }
+
     for huge in &resources.hugepage_limits {
         settings.extend(hugetlb_settings(huge, "max"));
     }
-    let named = resources.unified.iter().filter(|(file, _)| !file.contains('/'));
-    settings.extend(named.map(|(file, value)| set("unified", file.as_str(), value)));
+    for (file, value) in &resources.unified {
+        // A name with a slash could refer to a file outside the cgroup.
+        if !file.contains('/') {
+            settings.push(set("unified", file.as_str(), value));
+        }
+    }
     settings
+}
+
+/// Formats an OCI limit, which is negative if unlimited, for a cgroup v2 file.
+fn v2_limit(limit: i64) -> String {
+    if limit < 0 { "max".to_owned() } else { limit.to_string() }
 }
 
 /// Limits huge pages in use, and reserved ones. Without the latter, `mmap` would succeed and the process be
 /// killed at its first access, instead of falling back to regular pages.
 fn hugetlb_settings(huge: &HugepageLimit, suffix: &str) -> [CgroupSetting; 2] {
-    ["", "rsvd."].map(|kind| set("hugetlb", format!("hugetlb.{}.{kind}{suffix}", huge.page_size), huge.limit))
+    let HugepageLimit { page_size, limit } = huge;
+    [
+        set("hugetlb", format!("hugetlb.{page_size}.{suffix}"), limit),
+        set("hugetlb", format!("hugetlb.{page_size}.rsvd.{suffix}"), limit),
+    ]
 }
-
-/// The kernel's default CFS period in microseconds.
-const DEFAULT_PERIOD: u64 = 100_000;
 
 /// Formats a device rule for the cgroup v1 `devices.allow` and `devices.deny` files.
 fn device_line(rule: &DeviceRule) -> String {
-    let number = |number: Option<u32>| number.map_or_else(|| "*".to_owned(), |number| number.to_string());
     let kind = match rule.kind {
         None => 'a',
         Some(DeviceKind::Block) => 'b',
         Some(DeviceKind::Character) => 'c',
     };
-    format!("{kind} {}:{} {}", number(rule.major), number(rule.minor), rule.access)
+    format!("{kind} {}:{} {}", number_or_wildcard(rule.major), number_or_wildcard(rule.minor), rule.access)
+}
+
+fn number_or_wildcard(number: Option<u32>) -> String {
+    match number {
+        Some(number) => number.to_string(),
+        None => "*".to_owned(),
+    }
 }
 
 #[cfg(test)]

@@ -5,7 +5,8 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use super::{CgroupHierarchies, cgroup_dir, usage::keyed_value};
+use super::usage::{keyed_value, nested_value};
+use super::{CgroupHierarchies, cgroup_dir};
 
 /// The stalls for each resource. A value is missing if the kernel does not track it.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -45,26 +46,38 @@ impl Pressure {
     }
 
     fn read(dir: &Path, suffix: &str) -> Self {
-        let read = |name| PsiStats::parse(&fs::read_to_string(dir.join(format!("{name}{suffix}"))).ok()?);
-        Self { cpu: read("cpu"), memory: read("memory"), io: read("io") }
+        Self {
+            cpu: PsiStats::read(&dir.join(format!("cpu{suffix}"))),
+            memory: PsiStats::read(&dir.join(format!("memory{suffix}"))),
+            io: PsiStats::read(&dir.join(format!("io{suffix}"))),
+        }
     }
 }
 
 impl PsiStats {
-    /// Parses a pressure file. Before Linux 5.13 that of the CPU has no `full` line.
+    /// Parses the content of a pressure file.
     pub fn parse(text: &str) -> Option<Self> {
-        let line = |kind: &str| {
-            let fields = text.lines().find_map(|line| line.strip_prefix(kind))?;
-            let field = |key: &str| fields.split(' ').find_map(|field| field.strip_prefix(key));
-            let [avg10, avg60, avg300] = ["avg10=", "avg60=", "avg300="].map(|key| field(key)?.parse().ok());
-            Some(PsiData {
-                total: field("total=")?.parse().ok()?,
-                avg10: avg10?,
-                avg60: avg60?,
-                avg300: avg300?,
-            })
-        };
-        Some(Self { some: line("some")?, full: line("full").unwrap_or_default() })
+        let some = PsiData::parse(text, "some")?;
+        // Before Linux 5.13, the CPU's file has no `full` line.
+        let full = PsiData::parse(text, "full").unwrap_or_default();
+        Some(Self { full, some })
+    }
+
+    fn read(file: &Path) -> Option<Self> {
+        Self::parse(&fs::read_to_string(file).ok()?)
+    }
+}
+
+impl PsiData {
+    /// Parses the line of a pressure file that starts with `kind`.
+    fn parse(text: &str, kind: &str) -> Option<Self> {
+        let fields = text.lines().find_map(|line| line.strip_prefix(kind))?;
+        Some(Self {
+            total: nested_value(fields, "total")?,
+            avg10: nested_value(fields, "avg10")?,
+            avg60: nested_value(fields, "avg60")?,
+            avg300: nested_value(fields, "avg300")?,
+        })
     }
 }
 
@@ -76,17 +89,19 @@ impl CgroupHierarchies {
 
     /// Reads a cgroup's swap usage. Returns `None` if the kernel does not account for swap.
     pub fn swap_usage(&self, group: &str) -> Option<SwapUsage> {
-        let read = |file| self.read_file("memory", group, file);
         if self.is_unified() {
-            let number = |file| read(file).trim().parse().ok();
             return Some(SwapUsage {
-                used: number("memory.swap.current")?,
-                limit: number("memory.swap.max"),
+                used: self.read_number("memory", group, "memory.swap.current")?,
+                limit: self.read_number("memory", group, "memory.swap.max"),
             });
         }
-        let stat = read("memory.stat");
-        stat.contains("total_swap ")
-            .then(|| SwapUsage { used: keyed_value(&stat, "total_swap"), limit: None })
+
+        let stat = self.read_file("memory", group, "memory.stat");
+        if !stat.contains("total_swap ") {
+            return None;
+        }
+        // Cgroup v1 has no limit on swap alone.
+        Some(SwapUsage { used: keyed_value(&stat, "total_swap"), limit: None })
     }
 }
 

@@ -1,5 +1,7 @@
 //! Resource usage of a cgroup, for cgroup v1 and v2.
 
+use std::str::FromStr;
+
 use super::{CgroupHierarchies, cgroup_dir, subdirs};
 
 /// A cgroup's resource usage. Unreadable values are zero.
@@ -15,8 +17,10 @@ pub struct CgroupUsage {
     pub rss: u64,
     /// The memory limit in bytes, or `None` if unlimited.
     pub limit: Option<u64>,
-    /// The counts of all page faults and of major page faults.
-    pub faults: [u64; 2],
+    /// The number of page faults, including major ones.
+    pub page_faults: u64,
+    /// The number of page faults that needed I/O.
+    pub major_page_faults: u64,
     /// The number of processes and threads.
     pub pids: u64,
 }
@@ -24,10 +28,44 @@ pub struct CgroupUsage {
 /// Cgroup v1 reports "no limit" as a value above this threshold.
 pub(super) const UNLIMITED: u64 = 1 << 62;
 
+/// The names of the memory controller's files and `memory.stat` keys in one cgroup version.
+struct MemoryNames {
+    usage_file: &'static str,
+    limit_file: &'static str,
+    inactive_file_key: &'static str,
+    rss_key: &'static str,
+    page_faults_key: &'static str,
+    major_page_faults_key: &'static str,
+}
+
+const V1_MEMORY_NAMES: MemoryNames = MemoryNames {
+    usage_file: "memory.usage_in_bytes",
+    limit_file: "memory.limit_in_bytes",
+    inactive_file_key: "total_inactive_file",
+    rss_key: "total_rss",
+    page_faults_key: "total_pgfault",
+    major_page_faults_key: "total_pgmajfault",
+};
+
+const V2_MEMORY_NAMES: MemoryNames = MemoryNames {
+    usage_file: "memory.current",
+    limit_file: "memory.max",
+    inactive_file_key: "inactive_file",
+    rss_key: "anon",
+    page_faults_key: "pgfault",
+    major_page_faults_key: "pgmajfault",
+};
+
 /// Returns the value of `key` in a flat-keyed cgroup file, or 0 if the key is missing.
 pub(super) fn keyed_value(text: &str, key: &str) -> u64 {
-    let parse_line = |line: &str| line.strip_prefix(key)?.strip_prefix(' ')?.trim().parse().ok();
-    text.lines().find_map(parse_line).unwrap_or(0)
+    let mut values = text.lines().filter_map(|line| line.strip_prefix(key)?.strip_prefix(' '));
+    values.find_map(|value| value.trim().parse().ok()).unwrap_or(0)
+}
+
+/// Returns the value of `key` among the `key=value` fields in a line of a nested-keyed cgroup file.
+pub(super) fn nested_value<T: FromStr>(fields: &str, key: &str) -> Option<T> {
+    let value = fields.split(' ').find_map(|field| field.strip_prefix(key)?.strip_prefix('='))?;
+    value.parse().ok()
 }
 
 impl CgroupHierarchies {
@@ -45,32 +83,28 @@ impl CgroupHierarchies {
 
     /// Reads the cgroup's current usage. Unreadable values are zero.
     pub fn usage(&self, group: &str) -> CgroupUsage {
-        let [current, limit, inactive, rss, faults, major_faults] = match self.is_unified() {
-            true => ["memory.current", "memory.max", "inactive_file", "anon", "pgfault", "pgmajfault"],
-            false => [
-                "memory.usage_in_bytes",
-                "memory.limit_in_bytes",
-                "total_inactive_file",
-                "total_rss",
-                "total_pgfault",
-                "total_pgmajfault",
-            ],
-        };
-        let number = |controller, file| self.read_file(controller, group, file).trim().parse::<u64>().ok();
-        let memory = number("memory", current).unwrap_or(0);
+        let names = if self.is_unified() { &V2_MEMORY_NAMES } else { &V1_MEMORY_NAMES };
+        let memory = self.read_number("memory", group, names.usage_file).unwrap_or(0);
         let stat = self.read_file("memory", group, "memory.stat");
-        let cpu_nanos = match self.is_unified() {
-            true => keyed_value(&self.read_file("cpu", group, "cpu.stat"), "usage_usec").saturating_mul(1000),
-            false => number("cpuacct", "cpuacct.usage").unwrap_or(0),
-        };
+
         CgroupUsage {
-            cpu_nanos,
+            cpu_nanos: self.cpu_nanos(group),
             memory,
-            working_set: memory.saturating_sub(keyed_value(&stat, inactive)),
-            rss: keyed_value(&stat, rss),
-            limit: number("memory", limit).filter(|limit| *limit < UNLIMITED),
-            faults: [keyed_value(&stat, faults), keyed_value(&stat, major_faults)],
-            pids: number("pids", "pids.current").unwrap_or(0),
+            working_set: memory.saturating_sub(keyed_value(&stat, names.inactive_file_key)),
+            rss: keyed_value(&stat, names.rss_key),
+            limit: self.read_number("memory", group, names.limit_file).filter(|limit| *limit < UNLIMITED),
+            page_faults: keyed_value(&stat, names.page_faults_key),
+            major_page_faults: keyed_value(&stat, names.major_page_faults_key),
+            pids: self.pids(group).unwrap_or(0),
+        }
+    }
+
+    fn cpu_nanos(&self, group: &str) -> u64 {
+        if self.is_unified() {
+            let micros = keyed_value(&self.read_file("cpu", group, "cpu.stat"), "usage_usec");
+            micros.saturating_mul(1000)
+        } else {
+            self.read_number("cpuacct", group, "cpuacct.usage").unwrap_or(0)
         }
     }
 }
@@ -102,7 +136,8 @@ mod tests {
         working_set: 900,
         rss: 70,
         limit: Some(4096),
-        faults: [8, 2],
+        page_faults: 8,
+        major_page_faults: 2,
         pids: 3,
     };
 

@@ -16,7 +16,9 @@ const MAX_PASSES: usize = 100_000;
 impl SafeDir {
     /// Removes a trusted `path` like [`remove`](Self::remove). A missing parent is not an error either.
     pub fn remove_path(path: &Path) -> io::Result<()> {
-        let Some((parent, name)) = path.parent().zip(path.file_name()) else { return Ok(()) };
+        let Some(parent) = path.parent() else { return Ok(()) };
+        let Some(name) = path.file_name() else { return Ok(()) };
+
         match Self::open(parent).and_then(|parent| parent.remove(name)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             removed => removed,

@@ -1,3 +1,5 @@
+//! The Linux implementations of the system calls.
+
 use std::ffi::CStr;
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::path::Path;
@@ -9,6 +11,8 @@ use rustix::mount::{
     MountFlags, MountPropagationFlags, MoveMountFlags, OpenTreeFlags, UnmountFlags, mount_change, move_mount,
     open_tree, unmount,
 };
+use rustix::process::Pid;
+use rustix::thread::{CpuSet, sched_setaffinity};
 
 use super::{InotifyEvents, PathResolutionMode, Propagation};
 
@@ -85,9 +89,11 @@ pub fn inotify(dir: &Path, events: InotifyEvents) -> Result<OwnedFd> {
 }
 
 /// Lets a process run on every CPU of its cpuset.
-pub fn reset_cpu_affinity(pid: rustix::process::Pid) -> rustix::io::Result<()> {
-    use rustix::thread::{CpuSet, sched_setaffinity};
+pub fn reset_cpu_affinity(pid: Pid) -> Result<()> {
+    // The kernel intersects the mask with the cpuset.
     let mut all = CpuSet::new();
-    (0..CpuSet::MAX_CPU).for_each(|cpu| all.set(cpu));
+    for cpu in 0..CpuSet::MAX_CPU {
+        all.set(cpu);
+    }
     sched_setaffinity(Some(pid), &all)
 }

@@ -1,3 +1,5 @@
+//! Stubs for platforms other than Linux, which all fail with `ENOSYS`.
+
 use std::ffi::CStr;
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::path::Path;

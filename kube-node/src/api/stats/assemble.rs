@@ -260,8 +260,8 @@ fn cgroup_memory_stats(time: Timestamp, cgroup: &CgroupUsage) -> MemoryStats {
         usage_bytes: Some(cgroup.memory),
         working_set_bytes: cgroup.working_set,
         rss_bytes: Some(cgroup.rss),
-        page_faults: Some(cgroup.faults[0]),
-        major_page_faults: Some(cgroup.faults[1]),
+        page_faults: Some(cgroup.page_faults),
+        major_page_faults: Some(cgroup.major_page_faults),
         psi: None,
     }
 }

@@ -118,7 +118,8 @@ fn summary_takes_pod_usage_from_pod_cgroup() {
         working_set: 4000,
         rss: 3000,
         limit: Some(10_000),
-        faults: [9, 1],
+        page_faults: 9,
+        major_page_faults: 1,
         pids: 6,
     };
     let usage = CgroupSample { usage, ..CgroupSample::default() };
