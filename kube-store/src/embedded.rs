@@ -75,12 +75,12 @@ impl EmbeddedStore {
     ) -> Result<Revision> {
         let dir = dir.to_owned();
         let snapshot = snapshot.to_owned();
-        let fill = move || {
+        crate::blocking::run(move || {
             std::fs::create_dir_all(&dir).map_err(Error::storage)?;
             let mut engine = open(&dir).map_err(Error::storage)?;
             crate::etcd::server::restore(&snapshot, check, &mut engine)
-        };
-        crate::blocking::run(fill).await?
+        })
+        .await?
     }
 
     async fn open_with<E: Engine>(
@@ -89,12 +89,11 @@ impl EmbeddedStore {
         config: Config,
     ) -> Result<Self> {
         let dir = dir.to_owned();
-        let open = move || {
+        let opened = crate::blocking::run(move || {
             std::fs::create_dir_all(&dir)?;
             open(&dir)
-        };
-        let engine = crate::blocking::run(open).await?;
-        let engine = engine.map_err(|error| match error.kind() {
+        });
+        let engine = opened.await?.map_err(|error| match error.kind() {
             ErrorKind::ResourceBusy => Error::Unavailable { reason: error.to_string() },
             _ => Error::storage(error),
         })?;
@@ -105,9 +104,11 @@ impl EmbeddedStore {
     pub async fn with_engine(engine: impl Engine, config: Config) -> Result<Self> {
         config.validate()?;
         let now = Instant::now();
-        let load = move || MvccState::load(&engine, now).map(|state| (state, engine));
-        let (state, engine) = crate::blocking::run(load).await??;
+        let loaded = crate::blocking::run(move || MvccState::load(&engine, now).map(|state| (state, engine)));
+        let (state, engine) = loaded.await??;
+
         let driver = MvccDriver::start_durable(state, config, Box::new(engine))?;
+        // Loading may queue changes: the format marker of a new store, or the rest of an interrupted compaction.
         driver.flush().await?;
         Ok(Self(driver))
     }

@@ -151,10 +151,16 @@ impl CompressionDictionary {
     fn compress_verified(&self, value: &[u8], scratch: &mut [u8]) -> Option<Bytes> {
         let (unpacked, packed) = scratch.split_at_mut_checked(value.len())?;
         let packed_len = compress_into_with_dict(value, packed, &self.value).ok()?;
-        let packed = packed.get(..packed_len).filter(|_| packed_len <= value.len() / 3)?;
+        if packed_len > value.len() / 3 {
+            return None;
+        }
+        let packed = packed.get(..packed_len)?;
 
         let unpacked_len = decompress_into_with_dict(packed, unpacked, &self.value).ok()?;
-        (unpacked.get(..unpacked_len)? == value).then(|| Bytes::copy_from_slice(packed))
+        if unpacked.get(..unpacked_len)? != value {
+            return None;
+        }
+        Some(Bytes::copy_from_slice(packed))
     }
 
     /// Returns the length of the leading path segments that `key` shares with the dictionary's key.

@@ -421,7 +421,10 @@ mod tests {
     fn table(chains: &[(&str, usize)]) -> PolicyTableContents {
         let rule = AllowRule { policy: "p".into(), peers: Peers::Anybody, ports: None };
         let chain = |(name, rules): &(&str, usize)| {
-            (name.to_string(), (ChainKind::Ingress, vec![rule.clone(); *rules].into()))
+            (
+                name.to_string(),
+                PodChain { kind: ChainKind::Ingress, rules: vec![rule.clone(); *rules].into() },
+            )
         };
         PolicyTableContents { chains: chains.iter().map(chain).collect(), ..Default::default() }
     }

@@ -45,7 +45,9 @@ impl RecordWriter {
 
     pub(super) fn list<T>(&mut self, items: &[T], mut item_fn: impl FnMut(&mut Self, &T)) {
         self.len(items.len());
-        items.iter().for_each(|item| item_fn(self, item));
+        for item in items {
+            item_fn(self, item);
+        }
     }
 
     pub(super) fn finish(self) -> Bytes {

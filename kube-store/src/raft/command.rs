@@ -14,6 +14,19 @@ use crate::{LeaseResponse, Result, Revision, TxnRequest, TxnResponse};
 /// The command encoding version. A member that sees a newer one stops instead of guessing.
 const VERSION: u8 = 1;
 
+/// The byte that tells the commands apart. Logs on disk contain it, so a value is never reused.
+mod tag {
+    pub(super) const TXN: u8 = 0;
+    pub(super) const COMPACT: u8 = 1;
+    pub(super) const GRANT: u8 = 2;
+    pub(super) const REVOKE: u8 = 3;
+    pub(super) const KEEP_ALIVE: u8 = 4;
+    pub(super) const MEMBERS: u8 = 5;
+    pub(super) const RECORDS: u8 = 6;
+    pub(super) const SWAP_RECORDS: u8 = 7;
+    pub(super) const CHECKPOINT: u8 = 8;
+}
+
 /// Identifies a Raft proposal. `nonce` identifies one run of the member's process, and `number` is a counter
 /// within that run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -65,46 +78,47 @@ impl RaftCommand {
         let mut w = RecordWriter::default();
         w.u8(VERSION);
         put_request(&mut w, request);
+
         match self {
             Self::Txn(txn) => {
-                w.u8(0);
+                w.u8(tag::TXN);
                 put_txn(&mut w, txn);
             }
             Self::Compact(revision) => {
-                w.u8(1);
+                w.u8(tag::COMPACT);
                 w.i64(*revision);
             }
             Self::Grant(id, ttl) => {
-                w.u8(2);
+                w.u8(tag::GRANT);
                 w.i64(*id);
-                w.u64(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
+                put_duration(&mut w, *ttl);
             }
             Self::Revoke(id) => {
-                w.u8(3);
+                w.u8(tag::REVOKE);
                 w.i64(*id);
             }
             Self::KeepAlive(id) => {
-                w.u8(4);
+                w.u8(tag::KEEP_ALIVE);
                 w.i64(*id);
             }
             Self::Members(changes) => {
-                w.u8(5);
+                w.u8(tag::MEMBERS);
                 w.list(changes, encode_change);
             }
             Self::Records(changes) => {
-                w.u8(6);
+                w.u8(tag::RECORDS);
                 w.list(changes, put_record);
             }
             Self::SwapRecords(expected, changes) => {
-                w.u8(7);
+                w.u8(tag::SWAP_RECORDS);
                 put_record(&mut w, expected);
                 w.list(changes, put_record);
             }
             Self::Checkpoint(checkpoints) => {
-                w.u8(8);
+                w.u8(tag::CHECKPOINT);
                 w.list(checkpoints, |w, (id, remaining)| {
                     w.i64(*id);
-                    w.u64(u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX));
+                    put_duration(w, *remaining);
                 });
             }
         }
@@ -117,16 +131,17 @@ impl RaftCommand {
             return Err(malformed_record());
         }
         let request = take_request(&mut r)?;
+
         let command = match r.u8()? {
-            0 => Self::Txn(take_txn(&mut r)?),
-            1 => Self::Compact(r.i64()?),
-            2 => Self::Grant(r.i64()?, Duration::from_millis(r.u64()?)),
-            3 => Self::Revoke(r.i64()?),
-            4 => Self::KeepAlive(r.i64()?),
-            5 => Self::Members(r.list(decode_change)?),
-            6 => Self::Records(r.list(take_record)?),
-            7 => Self::SwapRecords(take_record(&mut r)?, r.list(take_record)?),
-            8 => Self::Checkpoint(r.list(|r| Ok((r.i64()?, Duration::from_millis(r.u64()?))))?),
+            tag::TXN => Self::Txn(take_txn(&mut r)?),
+            tag::COMPACT => Self::Compact(r.i64()?),
+            tag::GRANT => Self::Grant(r.i64()?, take_duration(&mut r)?),
+            tag::REVOKE => Self::Revoke(r.i64()?),
+            tag::KEEP_ALIVE => Self::KeepAlive(r.i64()?),
+            tag::MEMBERS => Self::Members(r.list(decode_change)?),
+            tag::RECORDS => Self::Records(r.list(take_record)?),
+            tag::SWAP_RECORDS => Self::SwapRecords(take_record(&mut r)?, r.list(take_record)?),
+            tag::CHECKPOINT => Self::Checkpoint(r.list(|r| Ok((r.i64()?, take_duration(r)?)))?),
             _ => return Err(malformed_record()),
         };
         r.end()?;
@@ -157,6 +172,14 @@ impl RaftCommand {
     }
 }
 
+fn put_duration(w: &mut RecordWriter, duration: Duration) {
+    w.u64(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
+}
+
+fn take_duration(r: &mut RecordReader) -> Result<Duration> {
+    r.u64().map(Duration::from_millis)
+}
+
 fn put_record(w: &mut RecordWriter, (key, value): &(Bytes, Option<Bytes>)) {
     w.bytes(key);
     w.bool(value.is_some());
@@ -167,7 +190,7 @@ fn take_record(r: &mut RecordReader) -> Result<(Bytes, Option<Bytes>)> {
     let key = r.bytes()?;
     let is_present = r.bool()?;
     let value = r.bytes()?;
-    Ok((key, is_present.then_some(value)))
+    Ok((key, if is_present { Some(value) } else { None }))
 }
 
 pub(super) fn put_request(w: &mut RecordWriter, request: RequestId) {

@@ -201,6 +201,7 @@ impl RaftCore {
     /// Campaigns immediately if this member is the only voter.
     fn campaign_if_sole_voter(&mut self) {
         if self.node.raft.promotable() && self.node.raft.prs().is_singleton() {
+            // If this fails, the election timeout starts a campaign later.
             let _ = self.node.campaign();
         }
     }
@@ -210,61 +211,79 @@ impl RaftCore {
         if self.has_left() {
             let mut work = RaftDriverActions::default();
             self.drain_outputs(&mut work);
-            let has_work = !(work.send.is_empty() && work.results.is_empty() && work.reads.is_empty());
-            return Ok(has_work.then_some(work));
+            let is_idle = work.send.is_empty() && work.results.is_empty() && work.reads.is_empty();
+            return Ok(if is_idle { None } else { Some(work) });
         }
+
         self.append_staged();
         self.handle_leader_change(state, now);
         self.sweep(state);
         self.request_read_index(now);
-        let light = self.light_ready.take();
-        if light.is_none()
-            && let Some(work) = self.poll_install(state)
-        {
-            return Ok(Some(work));
-        }
-        if light.is_none() && self.is_idle(state) {
+
+        // The results of the previous batch are processed before a snapshot is installed, which replaces the
+        // state that they apply to.
+        let mut work = RaftDriverActions::default();
+        if let Some(mut light) = self.light_ready.take() {
+            let is_snapshot_next = self.has_pending_snapshot();
+            self.apply(light.take_committed_entries(), state, now)?;
+            self.emit(light.take_messages(), state, &mut work.send);
+            if is_snapshot_next {
+                self.advance_apply();
+                self.drain_outputs(&mut work);
+                return Ok(Some(work));
+            }
+        } else if let Some(install) = self.poll_install(state) {
+            return Ok(Some(install));
+        } else if self.is_idle(state) {
             return Ok(None);
         }
-        let mut work = RaftDriverActions::default();
-        // Process the results of the previous batch before installing a snapshot.
-        let wait = light.is_some() && self.has_pending_snapshot();
-        if let Some(mut light) = light {
-            self.apply(light.take_committed_entries(), state, now)?;
-            let messages = light.take_messages();
-            self.emit(messages, state, &mut work.send);
-        }
-        let ready = (!wait && self.node.has_ready()).then(|| self.node.ready());
-        let mut must_sync = !wait && (self.needs_bootstrap || self.wants_flush(state));
-        let mut appended = Vec::new();
-        if let Some(mut ready) = ready {
-            must_sync |= ready.must_sync();
-            if !ready.snapshot().is_empty() {
-                self.finish_install(&ready, state, &mut work.batch)?;
-                work.replaced = true;
-            }
-            appended = ready.take_entries();
-            self.append(&appended, &mut work.batch);
-            work.appended =
-                appended.first().map_or(0, |e| e.index)..appended.last().map_or(0, |e| e.index + 1);
-            let committed = self.take_committed_entries(&mut ready, &appended);
-            self.apply(committed, state, now)?;
-            for read in ready.take_read_states() {
-                self.handle_read_state(&read);
-            }
-            let immediate = ready.take_messages();
-            self.emit(immediate, state, &mut work.send);
-            let persisted = ready.take_persisted_messages();
-            self.emit(persisted, state, &mut work.send_after_sync);
+
+        let mut must_sync = self.needs_bootstrap || self.wants_flush(state);
+        if self.node.has_ready() {
+            let mut ready = self.node.ready();
+            must_sync |= ready.must_sync() || !ready.entries().is_empty();
+            self.process_ready(&mut ready, state, now, &mut work)?;
             work.ready = Some(ready);
         } else {
             self.advance_apply();
         }
-        if must_sync || !appended.is_empty() {
+
+        if must_sync {
             self.persist(state, &mut work.batch);
         }
         self.drain_outputs(&mut work);
         Ok(Some(work))
+    }
+
+    /// Handles everything in a `Ready`, in the order that the `raft` crate requires, and adds the resulting I/O
+    /// to `work`.
+    fn process_ready(
+        &mut self,
+        ready: &mut Ready,
+        state: &mut MvccState,
+        now: Instant,
+        work: &mut RaftDriverActions,
+    ) -> Result<()> {
+        if !ready.snapshot().is_empty() {
+            self.finish_install(ready, state, &mut work.batch)?;
+            work.replaced = true;
+        }
+
+        let appended = ready.take_entries();
+        self.append(&appended, &mut work.batch);
+        if let (Some(first), Some(last)) = (appended.first(), appended.last()) {
+            work.appended = first.index..last.index + 1;
+        }
+
+        let committed = self.take_committed_entries(ready, &appended);
+        self.apply(committed, state, now)?;
+        for read in ready.take_read_states() {
+            self.handle_read_state(&read);
+        }
+
+        self.emit(ready.take_messages(), state, &mut work.send);
+        self.emit(ready.take_persisted_messages(), state, &mut work.send_after_sync);
+        Ok(())
     }
 
     /// Reports that the batch of a [`RaftDriverActions`] is durable.
@@ -326,9 +345,12 @@ impl RaftCore {
 
     /// Appends entries to the log and to `batch`, deleting any conflicting entries.
     fn append(&mut self, entries: &[Entry], batch: &mut Batch) {
-        let dropped = self.node.mut_store().append(entries);
-        dropped.for_each(|index| record::delete_entry(batch, index));
-        entries.iter().for_each(|entry| record::put_entry(batch, entry));
+        for dropped in self.node.mut_store().append(entries) {
+            record::delete_entry(batch, dropped);
+        }
+        for entry in entries {
+            record::put_entry(batch, entry);
+        }
     }
 
     /// Adds the hard state, the applied state and any log truncation to `batch`, so that they share its sync.
@@ -337,21 +359,28 @@ impl RaftCore {
             record::put_identity(batch, self.config.cluster, self.id);
             record::put_truncated(batch, self.node.store().truncated());
         }
+
         let hard = self.node.raft.hard_state();
         record::put_hard_state(batch, &hard);
         self.persist_lost_position(batch);
+
         let log = self.node.mut_store();
         log.hard_state = hard;
         record::put_applied(batch, &log.applied);
         self.persisted_applied = log.applied.position.index;
-        let keep = if std::mem::take(&mut self.drop_applied) { 0 } else { self.config.keep_entries };
-        let dropped =
-            log.truncate(self.persisted_applied, keep, self.config.keep_bytes.min(self.history_limit));
+
+        let keep = if self.drop_applied { 0 } else { self.config.keep_entries };
+        let keep_bytes = self.config.keep_bytes.min(self.history_limit);
+        let dropped = log.truncate(self.persisted_applied, keep, keep_bytes);
         if !dropped.is_empty() {
             record::put_truncated(batch, log.truncated());
-            dropped.for_each(|index| record::delete_entry(batch, index));
         }
+        for index in dropped {
+            record::delete_entry(batch, index);
+        }
+
         apply::put_changes(state, batch);
+        self.drop_applied = false;
         self.flush = false;
         self.idle_ticks = 0;
     }
@@ -447,16 +476,22 @@ impl RaftCore {
             StateRole::Follower => Role::Follower,
             StateRole::Candidate | StateRole::PreCandidate => Role::Candidate,
         };
-        let reported = Some(self.id).filter(|id| self.removal_reported && !self.is_fully_removed(*id));
-        let removed_ids = self.members().removed.iter().copied().filter(|id| self.is_fully_removed(*id));
+
+        let mut removed: Vec<u64> =
+            self.members().removed.iter().copied().filter(|id| self.is_fully_removed(*id)).collect();
+        // A member that learns of its removal from its peers never applies the change.
+        if self.removal_reported && !self.is_fully_removed(self.id) {
+            removed.push(self.id);
+        }
+
         RaftStatus {
             id: self.id,
-            leader: Some(raft.leader_id).filter(|id| *id != 0),
+            leader: if raft.leader_id == raft::INVALID_ID { None } else { Some(raft.leader_id) },
             role,
             term: raft.term,
             committed: raft.raft_log.committed,
             applied: self.applied().index,
-            removed: removed_ids.chain(reported).collect(),
+            removed,
             members: self.members().all.values().cloned().collect(),
         }
     }

@@ -34,7 +34,7 @@ pub(crate) fn decode_peer(bytes: &[u8]) -> bool {
 pub(crate) fn decode_snapshot(bytes: &[u8]) -> bool {
     let mut sink = SnapshotDecoder::new(bytes.len(), Instant::now());
     let size = usize::from(bytes.first().copied().unwrap_or(0)) + 1;
-    bytes.chunks(size).try_for_each(|part| sink.add(part)).is_ok() && sink.finish().is_ok()
+    bytes.chunks(size).all(|chunk| sink.add(chunk).is_ok()) && sink.finish().is_ok()
 }
 
 /// Returns valid encoded frames, without their checksums, and valid encoded commands.

@@ -76,13 +76,17 @@ struct PendingRequests {
 
 /// A kind of command that the member proposes by itself, one at a time.
 #[derive(Debug, Default)]
-struct OwnProposal(Option<(oneshot::Receiver<Result<CommandResult>>, Instant)>);
+struct OwnProposal {
+    /// The result of the last command, and the time after which it counts as lost.
+    last: Option<(oneshot::Receiver<Result<CommandResult>>, Instant)>,
+}
 
 impl OwnProposal {
     /// Whether the last command has neither a result nor timed out.
     fn is_pending(&mut self) -> bool {
-        self.0.take_if(|(result, deadline)| !result.is_empty() || *deadline <= Instant::now());
-        self.0.is_some()
+        // Dropping the receiver makes the next tick cancel the proposal.
+        self.last.take_if(|(result, deadline)| !result.is_empty() || *deadline <= Instant::now());
+        self.last.is_some()
     }
 }
 
@@ -142,12 +146,16 @@ impl RaftTask {
 
     /// Runs until the task is cancelled, the disk fails or the member is removed.
     pub(super) async fn run(mut self) {
-        let outcome = self.serve().await;
-        if let Err(error) = outcome {
-            tracing::error!(member = self.core.id, %error, "Raft member stopped");
-            self.store.fail(error.clone());
-            self.pending.proposals.drain().for_each(|(_, caller)| drop(caller.send(Err(error.clone()))));
-            self.pending.reads.drain().for_each(|(_, caller)| drop(caller.send(Err(error.clone()))));
+        let Err(error) = self.serve().await else { return };
+        tracing::error!(member = self.core.id, %error, "Raft member stopped");
+        self.store.fail(error.clone());
+
+        // A caller may have stopped waiting, so a failed send is ignored.
+        for (_, caller) in self.pending.proposals.drain() {
+            let _ = caller.send(Err(error.clone()));
+        }
+        for (_, caller) in self.pending.reads.drain() {
+            let _ = caller.send(Err(error.clone()));
         }
     }
 
@@ -168,8 +176,10 @@ impl RaftTask {
                     }
                     self.handle_inputs(inputs.drain(..));
                 }
+                // A defragmentation goes on without waiting for input.
                 () = std::future::ready(()), if !self.pending.defragments.is_empty() => {}
             }
+
             self.process_work().await?;
             if self.limit_history() {
                 self.process_work().await?;
@@ -232,7 +242,7 @@ impl RaftTask {
     fn propose_own(&mut self, command: RaftCommand) -> OwnProposal {
         let (caller, result) = oneshot::channel();
         self.handle_inputs(std::iter::once(RaftInput::Propose(command, caller)));
-        OwnProposal(Some((result, Instant::now() + self.core.config.timeout)))
+        OwnProposal { last: Some((result, Instant::now() + self.core.config.timeout)) }
     }
 
     fn handle_inputs(&mut self, inputs: impl Iterator<Item = RaftInput>) {
@@ -261,6 +271,7 @@ impl RaftTask {
                         core.report_removal(peer);
                         if let Some(command) = peer.and_then(|peer| remove_forced_peer(core, peer)) {
                             core.propose(pending.next, &command, state, now);
+                            // Nobody waits for the result.
                             core.cancel(pending.next);
                         }
                     }
@@ -277,6 +288,7 @@ impl RaftTask {
             let Some(work) = work else { break };
             self.execute(work).await?;
         }
+
         let status = self.core.status();
         if *self.status.borrow() != status {
             if self.status.borrow().members != status.members {
@@ -307,6 +319,7 @@ impl RaftTask {
                 let _ = caller.send(Ok(()));
             }
         }
+
         self.commit(work.batch).await?;
         self.send(work.send_after_sync);
         if let Some(ready) = work.ready {
@@ -329,13 +342,18 @@ impl RaftTask {
                 self.store.clear_failure();
                 return Err(error);
             }
-            if !std::mem::replace(&mut is_stalled, true) {
+            if !is_stalled {
+                is_stalled = true;
                 tracing::error!(%error, "commit failed, rejecting requests until it succeeds");
                 self.store.fail(error.clone());
                 // Watches that require a leader end, so that their clients move to a member that still gets events.
                 self.status.send_modify(|status| status.leader = None);
             }
-            self.stop.run_until_cancelled(tokio::time::sleep(self.core.config.tick)).await.ok_or(error)?;
+
+            let pause = tokio::time::sleep(self.core.config.tick);
+            if self.stop.run_until_cancelled(pause).await.is_none() {
+                return Err(error);
+            }
         }
 
         if is_stalled {
@@ -399,8 +417,8 @@ impl RaftTask {
     }
 
     fn send(&self, frames: Vec<OutgoingFrame>) {
-        for OutgoingFrame { to, frame, is_snapshot_chunk: is_part } in frames {
-            if is_part {
+        for OutgoingFrame { to, frame, is_snapshot_chunk } in frames {
+            if is_snapshot_chunk {
                 self.transport.send_part(to, frame);
             } else {
                 self.transport.send(to, frame);
@@ -413,11 +431,12 @@ impl RaftTask {
 /// true, the command never commits. If it commits, that peer has left the group and must not be trusted while
 /// the leader is down.
 fn remove_forced_peer(core: &RaftCore, peer: u64) -> Option<RaftCommand> {
-    (core.is_leader() && core.members().all.contains_key(&peer)).then(|| {
-        tracing::error!(
-            member = %format_args!("{peer:x}"),
-            "a member says that the leader was removed, as it does after a forced new cluster: removing that member"
-        );
-        RaftCommand::Members(vec![MemberChange::Remove(peer)])
-    })
+    if !core.is_leader() || !core.members().all.contains_key(&peer) {
+        return None;
+    }
+    tracing::error!(
+        member = %format_args!("{peer:x}"),
+        "a member says that the leader was removed, as it does after a forced new cluster: removing that member"
+    );
+    Some(RaftCommand::Members(vec![MemberChange::Remove(peer)]))
 }

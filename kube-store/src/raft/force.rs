@@ -58,15 +58,16 @@ pub fn force_new_cluster(
 /// Removes the other members from the applied state, and erases pending membership changes through `batch`.
 fn remove_other_members(loaded: &mut PersistedRaftState, batch: &mut Batch) -> Result<Vec<MemberInfo>> {
     let applied = &mut loaded.applied;
-    let own = loaded.identity.and_then(|(_, id)| applied.members.all.remove(&id));
-    let reason = "the data directory holds no member with a complete copy of the data";
-    let own = own.ok_or_else(|| Error::Unavailable { reason: reason.into() })?;
+    let Some(own) = loaded.identity.and_then(|(_, id)| applied.members.all.remove(&id)) else {
+        let reason = "the data directory holds no member with a complete copy of the data";
+        return Err(Error::Unavailable { reason: reason.into() });
+    };
 
     let Membership { all, mut removed } = std::mem::take(&mut applied.members);
     let mut others: Vec<MemberInfo> = all.into_values().collect();
-    let is_pending = |entry: &&Entry| entry.index > applied.position.index;
-    for entry in loaded.entries.iter().filter(is_pending) {
-        if entry.get_entry_type() != EntryType::EntryNormal {
+    // An unapplied membership change becomes an empty entry, or it would bring other members back.
+    for entry in &loaded.entries {
+        if entry.index > applied.position.index && entry.get_entry_type() != EntryType::EntryNormal {
             others.extend(members_added_by(entry)?);
             record::put_entry(batch, &Entry { index: entry.index, term: entry.term, ..Entry::default() });
         }
@@ -86,6 +87,12 @@ fn members_added_by(entry: &Entry) -> Result<Vec<MemberInfo>> {
     let (_, RaftCommand::Members(changes)) = RaftCommand::decode(entry.context.clone())? else {
         return Ok(Vec::new());
     };
-    let added = |change| if let MemberChange::Add(member) = change { Some(member) } else { None };
-    Ok(changes.into_iter().filter_map(added).collect())
+
+    let mut added = Vec::new();
+    for change in changes {
+        if let MemberChange::Add(member) = change {
+            added.push(member);
+        }
+    }
+    Ok(added)
 }

@@ -39,10 +39,8 @@ impl MemoryLog {
     pub(super) fn append(&mut self, entries: &[Entry]) -> std::ops::Range<u64> {
         let (Some(first), Some(newest)) = (entries.first(), entries.last()) else { return 0..0 };
         let old_end = self.last().index + 1;
-        while self.entries.back().is_some_and(|entry| entry.index >= first.index) {
-            if let Some(entry) = self.entries.pop_back() {
-                self.bytes -= entry_bytes(&entry);
-            }
+        while let Some(conflicting) = self.entries.pop_back_if(|entry| entry.index >= first.index) {
+            self.bytes -= entry_bytes(&conflicting);
         }
         self.bytes += entries.iter().map(entry_bytes).sum::<u64>();
         self.entries.extend(entries.iter().cloned());
@@ -113,14 +111,19 @@ impl Storage for MemoryLog {
         if to > self.entries.len() {
             return Err(Error::Store(StorageError::Unavailable));
         }
+
+        // The `raft` crate needs at least one entry, whatever its size.
         let limit = max_size.into().unwrap_or(u64::MAX);
+        let mut entries = Vec::new();
         let mut bytes = 0;
-        let fits = |entry: &&Entry| {
-            let first = bytes == 0;
+        for entry in self.entries.range(from..to) {
             bytes += entry_bytes(entry);
-            first || bytes <= limit
-        };
-        Ok(self.entries.range(from..to).take_while(fits).cloned().collect())
+            if bytes > limit && !entries.is_empty() {
+                break;
+            }
+            entries.push(entry.clone());
+        }
+        Ok(entries)
     }
 
     fn term(&self, index: u64) -> Result<u64> {

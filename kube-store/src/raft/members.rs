@@ -106,9 +106,13 @@ impl Membership {
 
     pub(super) fn encode(&self, w: &mut RecordWriter) {
         w.len(self.all.len());
-        self.all.values().for_each(|member| encode_member(w, member));
+        for member in self.all.values() {
+            encode_member(w, member);
+        }
         w.len(self.removed.len());
-        self.removed.iter().for_each(|id| w.u64(*id));
+        for id in &self.removed {
+            w.u64(*id);
+        }
     }
 
     pub(super) fn decode(r: &mut RecordReader) -> Result<Self> {

@@ -89,9 +89,9 @@ impl ReadLease {
             && term > self.transfer_term
         {
             let until = since + duration;
-            let longer =
-                self.held.is_none_or(|(held_term, held_until)| held_term != term || held_until < until);
-            self.held = if longer { Some((term, until)) } else { self.held };
+            if self.held.is_none_or(|(held_term, held_until)| held_term != term || held_until < until) {
+                self.held = Some((term, until));
+            }
         }
     }
 

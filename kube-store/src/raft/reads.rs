@@ -74,7 +74,7 @@ impl PendingReads {
     ) -> Option<ConfirmedReadIndexRound> {
         let mut r = RecordReader::new(bytes::Bytes::copy_from_slice(context));
         let request = super::command::take_request(&mut r).ok()?;
-        if (request.member, request.nonce) != (member, nonce) {
+        if request.member != member || request.nonce != nonce {
             return None;
         }
         let InFlightReadIndexRound { tokens, since, .. } = self.in_flight.remove(&request.number)?;

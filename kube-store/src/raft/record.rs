@@ -68,7 +68,11 @@ pub(super) fn put_identity(batch: &mut Batch, cluster: u64, member: u64) {
 }
 
 pub(super) fn put_hard_state(batch: &mut Batch, hard: &HardState) {
-    put(batch, b"rh", |w| [hard.term, hard.vote, hard.commit].into_iter().for_each(|n| w.u64(n)));
+    put(batch, b"rh", |w| {
+        w.u64(hard.term);
+        w.u64(hard.vote);
+        w.u64(hard.commit);
+    });
 }
 
 /// Marks a snapshot install as in progress.
@@ -148,9 +152,8 @@ fn take_position(r: &mut RecordReader) -> Result<LogPosition> {
 
 fn entry_key(index: u64) -> [u8; 10] {
     let mut key = [b'e'; 10];
-    let [first, _, rest @ ..] = &mut key;
-    *first = PREFIX;
-    rest.copy_from_slice(&index.to_be_bytes());
+    key[0] = PREFIX;
+    key[2..].copy_from_slice(&index.to_be_bytes());
     key
 }
 
@@ -166,15 +169,14 @@ fn put(batch: &mut Batch, key: &[u8], write: impl FnOnce(&mut RecordWriter)) {
 pub(super) fn load(engine: &dyn Engine) -> Result<PersistedRaftState> {
     let mut loaded = PersistedRaftState::default();
     scan(engine, &[PREFIX], |key, value| loaded.add(key, value))?;
+
+    // An interrupted install has invalidated the log and the applied state. The term and the vote must survive.
     if loaded.interrupted_install.is_some() {
-        let PersistedRaftState { identity, hard_state: hard, interrupted_install: interrupted, lost, .. } =
-            loaded;
-        let hard = HardState { commit: 0, ..hard };
         return Ok(PersistedRaftState {
-            identity,
-            hard_state: hard,
-            interrupted_install: interrupted,
-            lost: lost.max(interrupted),
+            identity: loaded.identity,
+            hard_state: HardState { commit: 0, ..loaded.hard_state },
+            interrupted_install: loaded.interrupted_install,
+            lost: loaded.lost.max(loaded.interrupted_install),
             ..PersistedRaftState::default()
         });
     }

@@ -138,7 +138,8 @@ impl SnapshotDecoder {
 
     /// Decodes one field. Returns `false` if more input is needed.
     fn decode_field(&mut self) -> Result<bool> {
-        let version = usize::from(self.applied.is_none());
+        // The first field follows the version byte.
+        let version = if self.applied.is_none() { size_of_val(&VERSION) } else { 0 };
         let Some(length) = self.buffer.get(version..).and_then(|rest| rest.first_chunk::<U32_BYTES>()) else {
             return Ok(false);
         };

@@ -42,7 +42,9 @@ impl RaftStatus {
         }
         let removed = old.members.iter().filter(|member| self.member(member.id).is_none());
         changes.extend(removed.map(|member| format!("{} was removed", old.name(member.id))));
-        if let Some(leader) = self.leader.filter(|_| (self.leader, self.term) != (old.leader, old.term)) {
+        if let Some(leader) = self.leader
+            && (self.leader != old.leader || self.term != old.term)
+        {
             changes.push(format!("{} is the Raft leader in term {}", self.name(leader), self.term));
         }
         changes
@@ -53,10 +55,11 @@ impl RaftStatus {
     }
 
     fn name(&self, id: u64) -> String {
-        let name = self.member(id).and_then(|member| {
-            Some(&member.name).filter(|name| !name.is_empty()).or(member.peer_urls.first())
-        });
-        name.map_or_else(|| format!("member {id:x}"), |name| format!("member {id:x} ({name})"))
+        match self.member(id) {
+            Some(member) if !member.name.is_empty() => format!("member {id:x} ({})", member.name),
+            Some(member) if let Some(url) = member.peer_urls.first() => format!("member {id:x} ({url})"),
+            _ => format!("member {id:x}"),
+        }
     }
 }
 

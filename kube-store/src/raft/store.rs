@@ -75,22 +75,22 @@ impl RaftStore {
         // Do not use the seeded RNG: the nonce tells this run's requests from those of earlier runs, so it
         // must not repeat.
         let nonce = fastrand::u64(..);
+
         let now = Instant::now();
         let core_config = config.clone();
-        let load = move || {
+        let loaded = crate::blocking::run(move || {
             engine.reserve(core_config.store.disk_reserve_bytes);
             RaftCore::load(&engine, core_config, nonce, now).map(|(core, state)| (engine, core, state))
-        };
-        let (engine, core, state) = crate::blocking::run(load).await??;
+        });
+        let (engine, core, state) = loaded.await??;
         let store = Arc::new(MvccDriver::start_replicated(state, config.store.clone(), config.id));
-        let (inputs, input_rx) = mpsc::channel(INPUT_QUEUE_CAPACITY);
+
         let initial_status = core.status();
         transport.members(&initial_status.members);
         let (status_tx, status) = watch::channel(initial_status);
+        let (inputs, input_rx) = mpsc::channel(INPUT_QUEUE_CAPACITY);
         let gauges = Arc::new(RaftGauges::new(&engine));
         let stop = CancellationToken::new();
-        let task_gauges = gauges.clone();
-        let task_stop = stop.clone();
         let task = RaftTask::new(
             core,
             store.clone(),
@@ -98,15 +98,22 @@ impl RaftStore {
             transport,
             input_rx,
             status_tx,
-            task_gauges,
-            task_stop,
+            gauges.clone(),
+            stop.clone(),
         )?;
         compact_by_leader(&store, inputs.downgrade(), status.clone());
-        let task = tokio::spawn(task.run());
-        let rng = Mutex::new(rng);
-        let _stop = stop.drop_guard();
-        let request_permits = Semaphore::new(MAX_CONCURRENT_REQUESTS);
-        Ok(Self { store, config, inputs, status, gauges, request_permits, rng, task, _stop })
+
+        Ok(Self {
+            store,
+            config,
+            inputs,
+            status,
+            gauges,
+            request_permits: Semaphore::new(MAX_CONCURRENT_REQUESTS),
+            rng: Mutex::new(rng),
+            task: tokio::spawn(task.run()),
+            _stop: stop.drop_guard(),
+        })
     }
 
     /// The inbox for frames from peers.
@@ -385,6 +392,7 @@ fn compact_by_leader(
             status.leader == Some(status.id)
         };
         if is_leader && let Some(inputs) = inputs.upgrade() {
+            // Nobody waits for the result, and a compaction that is dropped becomes due again.
             let (caller, _) = oneshot::channel();
             let _ = inputs.try_send(RaftInput::Propose(RaftCommand::Compact(revision), caller));
         }

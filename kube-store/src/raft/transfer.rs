@@ -109,19 +109,19 @@ impl OutgoingSnapshot {
     }
 
     fn acknowledge(&mut self, id: u64, offset: u64) {
-        if id == self.probe_id {
+        if id == self.id {
+            while self.unacked.pop_front_if(|chunk| chunk.end() <= offset).is_some() {
+                self.sent = self.sent.saturating_sub(1);
+                self.idle_ticks = 0;
+                self.probe_id = self.probe_id.wrapping_sub(1);
+            }
+        } else if id == self.probe_id {
+            // The probe has overtaken the chunks, so they were lost, and are sent again.
             self.sent = 0;
             self.probe_id = self.probe_id.wrapping_sub(1);
-        } else if id != self.id {
+        } else {
             // The link still delivers earlier probes or an abandoned transfer, behind which the chunks wait.
             self.idle_ticks = 0;
-        }
-
-        while id == self.id && self.unacked.front().is_some_and(|part| part.end() <= offset) {
-            self.unacked.pop_front();
-            self.sent = self.sent.saturating_sub(1);
-            self.idle_ticks = 0;
-            self.probe_id = self.probe_id.wrapping_sub(1);
         }
     }
 
@@ -131,13 +131,16 @@ impl OutgoingSnapshot {
             let (data, last) = self.encoder.next_chunk(state, size);
             self.push(data, last);
         }
-        let frame = |part: &UnackedChunk| PeerFrame::Chunk {
-            transfer: self.id,
-            offset: part.offset,
-            last: part.last,
-            data: part.data.clone(),
-        };
-        let frames = self.unacked.iter().skip(self.sent).map(frame).collect();
+
+        let mut frames = Vec::new();
+        for chunk in self.unacked.iter().skip(self.sent) {
+            frames.push(PeerFrame::Chunk {
+                transfer: self.id,
+                offset: chunk.offset,
+                last: chunk.last,
+                data: chunk.data.clone(),
+            });
+        }
         self.sent = self.unacked.len();
         frames
     }
@@ -234,21 +237,22 @@ impl SnapshotTransfers {
         limits: SnapshotSizeLimits,
         now: Instant,
     ) -> (u64, Option<(Message, ReceivedSnapshot)>) {
-        let is_same_transfer = |incoming: &Option<IncomingSnapshot>| {
-            incoming.as_ref().is_some_and(|i| (i.from, i.id) == (chunk.from, chunk.id))
-        };
-        if chunk.offset == 0 && !is_same_transfer(&self.incoming) {
+        let is_known = self.incoming.as_ref().is_some_and(|incoming| incoming.includes(&chunk));
+        if chunk.offset == 0 && !is_known {
             self.incoming = IncomingSnapshot::begin(&chunk, limits, now);
         }
-        if !is_same_transfer(&self.incoming) {
+        let Some(mut incoming) = self.incoming.take_if(|incoming| incoming.includes(&chunk)) else {
             return (0, None);
-        }
-        let Some(mut incoming) = self.incoming.take() else { return (0, None) };
-        if chunk.offset != incoming.received_bytes || chunk.offset == 0 {
+        };
+
+        // The first chunk has been handled by `begin`. Any other that is out of order is answered with the
+        // offset from which to resend.
+        if chunk.offset == 0 || chunk.offset != incoming.received_bytes {
             let received_bytes = incoming.received_bytes;
             self.incoming = Some(incoming);
             return (received_bytes, None);
         }
+
         incoming.idle_ticks = 0;
         incoming.received_bytes += chunk.data.len() as u64;
         let received_bytes = incoming.received_bytes;
@@ -277,6 +281,10 @@ impl IncomingSnapshot {
         let decoder = SnapshotDecoder::new(limits.record, now);
         let received_bytes = chunk.data.len() as u64;
         Some(Self { from: chunk.from, id: chunk.id, message, received_bytes, idle_ticks: 0, decoder })
+    }
+
+    fn includes(&self, chunk: &ReceivedChunk) -> bool {
+        self.from == chunk.from && self.id == chunk.id
     }
 
     fn finish(self) -> Option<(Message, ReceivedSnapshot)> {

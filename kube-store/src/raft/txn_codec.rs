@@ -72,20 +72,21 @@ const OPS: [CompareOp; 4] = [CompareOp::Equal, CompareOp::NotEqual, CompareOp::G
 fn put_compare(w: &mut RecordWriter, compare: &Compare) {
     put_key_range(w, &compare.range);
     put_enum(w, &OPS, &compare.op);
-    let number = |w: &mut RecordWriter, kind, n| {
-        w.u8(kind);
-        w.i64(n);
-    };
     match &compare.target {
         CompareTarget::Value(value) => {
             w.u8(0);
             w.bytes(value);
         }
-        CompareTarget::Version(n) => number(w, 1, *n),
-        CompareTarget::CreateRevision(n) => number(w, 2, *n),
-        CompareTarget::ModRevision(n) => number(w, 3, *n),
-        CompareTarget::Lease(n) => number(w, 4, *n),
+        CompareTarget::Version(version) => put_tagged_number(w, 1, *version),
+        CompareTarget::CreateRevision(revision) => put_tagged_number(w, 2, *revision),
+        CompareTarget::ModRevision(revision) => put_tagged_number(w, 3, *revision),
+        CompareTarget::Lease(id) => put_tagged_number(w, 4, *id),
     }
+}
+
+fn put_tagged_number(w: &mut RecordWriter, tag: u8, number: i64) {
+    w.u8(tag);
+    w.i64(number);
 }
 
 fn take_compare(r: &mut RecordReader) -> Result<Compare> {
@@ -113,7 +114,9 @@ fn put_op(w: &mut RecordWriter, op: &Op) {
             w.bytes(&put.key);
             w.bytes(&put.value);
             w.i64(put.lease);
-            [put.prev_kv, put.ignore_value, put.ignore_lease].into_iter().for_each(|b| w.bool(b));
+            w.bool(put.prev_kv);
+            w.bool(put.ignore_value);
+            w.bool(put.ignore_lease);
         }
         Op::Delete(delete) => {
             w.u8(2);
@@ -187,11 +190,12 @@ fn take_range(r: &mut RecordReader) -> Result<RangeRequest> {
     Ok(range)
 }
 
-fn put_enum<T: PartialEq>(w: &mut RecordWriter, all: &[T], one: &T) {
+/// Writes a variant as its index in `all`, whose order is therefore part of the format.
+pub(super) fn put_enum<T: PartialEq>(w: &mut RecordWriter, all: &[T], one: &T) {
     let at = all.iter().position(|other| other == one);
     w.u8(at.and_then(|at| u8::try_from(at).ok()).unwrap_or(u8::MAX));
 }
 
-fn take_enum<T: Copy>(r: &mut RecordReader, all: &[T]) -> Result<T> {
+pub(super) fn take_enum<T: Copy>(r: &mut RecordReader, all: &[T]) -> Result<T> {
     all.get(usize::from(r.u8()?)).copied().ok_or_else(malformed_record)
 }

@@ -5,6 +5,7 @@ use bytes::Bytes;
 
 use super::codec::{RecordReader, RecordWriter, malformed_record};
 use super::command::{RequestId, put_request, take_request};
+use super::txn_codec::{put_enum, take_enum};
 use crate::Result;
 
 const VERSION: u8 = 2;
@@ -65,11 +66,7 @@ impl PeerFrame {
                 w.u8(2);
                 w.u64(*term);
                 put_request(&mut w, *request);
-                w.u8(REJECT_REASONS
-                    .iter()
-                    .position(|r| r == reason)
-                    .and_then(|at| u8::try_from(at).ok())
-                    .unwrap_or(0));
+                put_enum(&mut w, &REJECT_REASONS, reason);
             }
             Self::Chunk { transfer, offset, last, data } => {
                 w.u8(3);
@@ -100,9 +97,7 @@ impl PeerFrame {
             2 => {
                 let term = r.u64()?;
                 let request = take_request(&mut r)?;
-                let reason =
-                    REJECT_REASONS.get(usize::from(r.u8()?)).copied().ok_or_else(malformed_record)?;
-                Self::Rejected { term, request, reason }
+                Self::Rejected { term, request, reason: take_enum(&mut r, &REJECT_REASONS)? }
             }
             3 => Self::Chunk { transfer: r.u64()?, offset: r.u64()?, last: r.bool()?, data: r.rest() },
             4 => Self::ChunkAck { transfer: r.u64()?, offset: r.u64()? },

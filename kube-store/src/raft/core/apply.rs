@@ -58,6 +58,7 @@ impl RaftCore {
             }
             return Ok(());
         }
+
         let (request, command) = RaftCommand::decode(encoded)?;
         let answer = match command {
             RaftCommand::Members(changes) => self.apply_members(&changes, &entry),
@@ -69,7 +70,9 @@ impl RaftCore {
                 command.apply(state, now)
             }
         };
-        if (request.member, request.nonce) == (self.id, self.nonce) {
+
+        // Every member applies the command, but only its proposer has a client that waits for it.
+        if request.member == self.id && request.nonce == self.nonce {
             self.proposals.remove(request.number);
             self.results.push((request.number, answer));
         }
@@ -108,24 +111,24 @@ fn conf_change_rejected() -> Error {
 
 /// Converts membership changes to the `raft` crate's `ConfChangeV2`. Returns `None` if only names and URLs change.
 pub(super) fn conf_change(changes: &[MemberChange]) -> Option<ConfChangeV2> {
-    let single = |kind, node_id| {
-        let mut change = ConfChangeSingle { node_id, ..ConfChangeSingle::default() };
-        change.set_change_type(kind);
-        change
-    };
-    let changes: Vec<_> = changes
-        .iter()
-        .filter_map(|change| match change {
-            MemberChange::Add(member) if member.learner => {
-                Some(single(ConfChangeType::AddLearnerNode, member.id))
-            }
-            MemberChange::Add(member) => Some(single(ConfChangeType::AddNode, member.id)),
-            MemberChange::Promote(id) => Some(single(ConfChangeType::AddNode, *id)),
-            MemberChange::Remove(id) => Some(single(ConfChangeType::RemoveNode, *id)),
-            MemberChange::Update(_) => None,
-        })
-        .collect();
-    (!changes.is_empty()).then(|| ConfChangeV2 { changes: changes.into(), ..ConfChangeV2::default() })
+    let mut steps = Vec::new();
+    for change in changes {
+        let (change_type, node_id) = match change {
+            MemberChange::Add(member) if member.learner => (ConfChangeType::AddLearnerNode, member.id),
+            MemberChange::Add(member) => (ConfChangeType::AddNode, member.id),
+            MemberChange::Promote(id) => (ConfChangeType::AddNode, *id),
+            MemberChange::Remove(id) => (ConfChangeType::RemoveNode, *id),
+            MemberChange::Update(_) => continue,
+        };
+        let mut step = ConfChangeSingle { node_id, ..ConfChangeSingle::default() };
+        step.set_change_type(change_type);
+        steps.push(step);
+    }
+
+    if steps.is_empty() {
+        return None;
+    }
+    Some(ConfChangeV2 { changes: steps.into(), ..ConfChangeV2::default() })
 }
 
 /// Adds the store changes applied since the last batch to `batch`. Keeps only the last change per key: a
@@ -146,13 +149,22 @@ pub(in crate::raft) fn put_changes(state: &mut MvccState, batch: &mut Batch) {
     }
 }
 
+/// An on-disk record that can be written more than once.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum RecordId<'a> {
+    Format,
+    Compaction,
+    Lease(i64),
+    Metadata(&'a Bytes),
+}
+
 /// Returns the deduplication key of a change whose record can be written more than once.
-fn dedup_key(change: &MvccChange) -> Option<(u8, i64, Bytes)> {
+fn dedup_key(change: &MvccChange) -> Option<RecordId<'_>> {
     match change {
-        MvccChange::Grant { id, .. } | MvccChange::Revoke { id } => Some((b'l', *id, Bytes::new())),
-        MvccChange::Compact { .. } => Some((b'm', 0, Bytes::new())),
-        MvccChange::Format => Some((b'f', 0, Bytes::new())),
-        MvccChange::Record { key: dedup_key, .. } => Some((b's', 0, dedup_key.clone())),
+        MvccChange::Grant { id, .. } | MvccChange::Revoke { id } => Some(RecordId::Lease(*id)),
+        MvccChange::Compact { .. } => Some(RecordId::Compaction),
+        MvccChange::Format => Some(RecordId::Format),
+        MvccChange::Record { key, .. } => Some(RecordId::Metadata(key)),
         // Each version of a key is written only once.
         MvccChange::Write { .. } | MvccChange::Drop { .. } => None,
     }

@@ -217,11 +217,13 @@ impl RaftCore {
         if message.get_msg_type() == MessageType::MsgTimeoutNow && self.is_missing_lost_entries() {
             return;
         }
-        if message.get_msg_type() == MessageType::MsgHeartbeat {
-            // A member that lost its log during a snapshot install has fewer entries than its leader assumes.
-            let is_in_log = message.commit <= self.node.raft.raft_log.last_index();
-            message.commit = if is_in_log { message.commit } else { 0 };
+        // A member that lost its log during a snapshot install has fewer entries than its leader assumes.
+        if message.get_msg_type() == MessageType::MsgHeartbeat
+            && message.commit > self.node.raft.raft_log.last_index()
+        {
+            message.commit = 0;
         }
+
         let term = message.term;
         let from_leader = is_leader_message(&message);
         if let Err(error) = self.node.step(message) {
@@ -237,7 +239,8 @@ impl RaftCore {
         let proposal_state = proposal.state;
         let term = self.node.raft.term;
         let leader = self.node.raft.leader_id;
-        let request = RequestId { member: self.id, nonce: self.nonce, number };
+        let has_other_leader = leader != raft::INVALID_ID && leader != self.id;
+
         let next = match proposal_state {
             ProposalState::Queued if self.is_leader() => {
                 match self.accept_proposal(&command, ProposalOrigin::Local(number), state, now) {
@@ -245,19 +248,15 @@ impl RaftCore {
                     Err(reason) => return self.reject(ProposalOrigin::Local(number), reason),
                 }
             }
-            ProposalState::Queued if leader != 0 && leader != self.id => {
+            // Another term's leader could not tell that it is a duplicate.
+            ProposalState::Forwarded { term: sent, .. } if sent != term => return,
+            ProposalState::Queued | ProposalState::Forwarded { .. } if has_other_leader => {
+                let request = RequestId { member: self.id, nonce: self.nonce, number };
                 let forward = self.outgoing(leader, &PeerFrame::Forward { term, request, command });
                 self.outbox.push(forward);
                 ProposalState::Forwarded { term, ticks: 0 }
             }
-            ProposalState::Forwarded { term: sent, .. }
-                if sent == term && leader != 0 && leader != self.id =>
-            {
-                let forward = self.outgoing(leader, &PeerFrame::Forward { term, request, command });
-                self.outbox.push(forward);
-                ProposalState::Forwarded { term, ticks: 0 }
-            }
-            proposal_state => proposal_state,
+            _ => return,
         };
         if let Some(proposal) = self.proposals.0.get_mut(&number) {
             proposal.state = next;
@@ -310,16 +309,23 @@ impl RaftCore {
         if self.staged.is_empty() || (is_transferring && self.staged.len() < MAX_HELD_PROPOSALS) {
             return;
         }
+
         let (entries, origins): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.staged).into_iter().map(|staged| (staged.entry, staged.origin)).unzip();
         let mut message = Message { from: self.id, entries: entries.into(), ..Message::default() };
         message.set_msg_type(MessageType::MsgPropose);
+
         // A follower would forward `MsgPropose` to the leader, but only `PeerFrame::Forward` may be used for that.
-        let logged = self.is_leader() && self.node.step(message).is_ok();
-        if !logged {
-            let reason =
-                if self.is_leader() { ProposalRejectReason::Busy } else { ProposalRejectReason::NotLeader };
-            origins.into_iter().for_each(|origin| self.reject(origin, reason));
+        let reason = if self.is_leader() {
+            match self.node.step(message) {
+                Ok(()) => return,
+                Err(_) => ProposalRejectReason::Busy,
+            }
+        } else {
+            ProposalRejectReason::NotLeader
+        };
+        for origin in origins {
+            self.reject(origin, reason);
         }
     }
 
@@ -371,7 +377,7 @@ impl RaftCore {
     ) {
         let Some(proposal) = self.proposals.0.get_mut(&request.number) else { return };
         let was_sent = matches!(proposal.state, ProposalState::Forwarded { term: sent, .. } if sent == term);
-        if (request.member, request.nonce) != (self.id, self.nonce) || !was_sent {
+        if request.member != self.id || request.nonce != self.nonce || !was_sent {
             return;
         }
         if reason == ProposalRejectReason::NotLeader {
@@ -426,16 +432,20 @@ impl RaftCore {
         if raft.state != StateRole::Leader || raft.has_pending_conf() || is_joint {
             return Err(ProposalRejectReason::ConfChangePending);
         }
-        let caught_up = |change: &MemberChange| match change {
+
+        for change in changes {
             // Whether the member is a learner at all is validated when the change is applied.
-            MemberChange::Promote(id) if self.members().all.get(id).is_some_and(|m| m.learner) => {
-                let matched = raft.prs().get(*id).map_or(0, |progress| progress.matched);
+            if let MemberChange::Promote(id) = change
+                && self.members().all.get(id).is_some_and(|member| member.learner)
+            {
                 // As in etcd, the learner must have 90% of the leader's log.
-                matched.saturating_mul(10) >= raft.raft_log.committed.saturating_mul(9)
+                let matched = raft.prs().get(*id).map_or(0, |progress| progress.matched);
+                if matched.saturating_mul(10) < raft.raft_log.committed.saturating_mul(9) {
+                    return Err(ProposalRejectReason::LearnerBehind);
+                }
             }
-            _ => true,
-        };
-        if changes.iter().all(caught_up) { Ok(()) } else { Err(ProposalRejectReason::LearnerBehind) }
+        }
+        Ok(())
     }
 }
 

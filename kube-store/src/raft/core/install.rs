@@ -23,6 +23,8 @@ use crate::{Error, Result};
 
 /// The number of snapshot chunks written to disk per sync.
 const CHUNKS_PER_SYNC: usize = 16;
+/// The estimated bytes that a record adds to a batch, beside its key and value.
+const RECORD_OVERHEAD: usize = 64;
 
 /// A received snapshot and the progress of writing it to disk.
 #[derive(Debug)]
@@ -56,24 +58,37 @@ impl SnapshotInstall {
                 // Discard the old state's unpersisted writes, which the snapshot replaces, but still carry
                 // out its deletes.
                 let (_, changes) = old.take_changes();
-                changes.iter().filter_map(record_key).for_each(|key| batch.delete(&key));
+                for key in changes.iter().filter_map(record_key) {
+                    batch.delete(&key);
+                }
                 self.step = SnapshotInstallPhase::DeleteOld(StateDump::new(old));
             }
             SnapshotInstallPhase::DeleteOld(dump) => {
-                drain_dump(dump, old, size, |change| {
-                    record_key(change).into_iter().for_each(|key| batch.delete(&key));
-                    64
-                });
+                let mut bytes = 0;
+                while bytes < size
+                    && let Some(change) = dump.next(old)
+                {
+                    if let Some(key) = record_key(&change) {
+                        batch.delete(&key);
+                    }
+                    bytes += RECORD_OVERHEAD;
+                }
                 if batch.is_empty() {
                     self.step = SnapshotInstallPhase::WriteNew(StateDump::new(&self.snapshot.state));
                     return self.next_batch(old, size);
                 }
             }
             SnapshotInstallPhase::WriteNew(dump) => {
-                drain_dump(dump, &self.snapshot.state, size, |change| {
+                let mut bytes = 0;
+                while bytes < size
+                    && let Some(change) = dump.next(&self.snapshot.state)
+                {
                     change.encode(&mut batch);
-                    64 + if let MvccChange::Write { kv, .. } = change { kv.bytes() } else { 0 }
-                });
+                    bytes += RECORD_OVERHEAD;
+                    if let MvccChange::Write { kv, .. } = &change {
+                        bytes += kv.bytes();
+                    }
+                }
                 if batch.is_empty() {
                     self.step = SnapshotInstallPhase::Done;
                     return None;
@@ -82,21 +97,6 @@ impl SnapshotInstall {
             SnapshotInstallPhase::Done => return None,
         }
         Some(batch)
-    }
-}
-
-/// Passes changes from `dump` to `add` until the costs that it returns add up to `size`.
-fn drain_dump(
-    dump: &mut StateDump,
-    state: &MvccState,
-    size: usize,
-    mut add: impl FnMut(&MvccChange) -> usize,
-) {
-    let mut bytes = 0;
-    while bytes < size
-        && let Some(change) = dump.next(state)
-    {
-        bytes += add(&change);
     }
 }
 
@@ -112,11 +112,12 @@ impl RaftCore {
     /// precedes all other work.
     pub(super) fn poll_install(&mut self, state: &mut MvccState) -> Option<RaftDriverActions> {
         let size = self.config.chunk_bytes.saturating_mul(CHUNKS_PER_SYNC);
-        let batch = match &mut self.install {
-            _ if !self.stale_keys.is_empty() => self.delete_stale_records(size),
-            Some(install) => install.next_batch(state, size)?,
-            None => return None,
+        let batch = if self.stale_keys.is_empty() {
+            self.install.as_mut()?.next_batch(state, size)?
+        } else {
+            self.delete_stale_records(size)
         };
+
         let mut work = RaftDriverActions { batch, ..RaftDriverActions::default() };
         self.drain_outputs(&mut work);
         Some(work)
@@ -125,8 +126,12 @@ impl RaftCore {
     /// Returns a batch that deletes records left by an interrupted snapshot install.
     fn delete_stale_records(&mut self, size: usize) -> Batch {
         let mut batch = Batch::default();
-        let at = self.stale_keys.len().saturating_sub((size / 64).max(1));
-        self.stale_keys.drain(at..).for_each(|key| batch.delete(&key));
+        let count = (size / RECORD_OVERHEAD).max(1);
+        let start = self.stale_keys.len().saturating_sub(count);
+        for key in self.stale_keys.drain(start..) {
+            batch.delete(&key);
+        }
+
         if self.stale_keys.is_empty() {
             record::put_hard_state(&mut batch, &self.node.raft.hard_state());
             record::put_truncated(&mut batch, self.node.store().truncated());
@@ -179,29 +184,33 @@ impl RaftCore {
         state: &mut MvccState,
         batch: &mut Batch,
     ) -> Result<()> {
-        let install =
-            self.install.take().filter(|install| matches!(install.step, SnapshotInstallPhase::Done));
-        let Some(ReceivedSnapshot { applied, state: mut new }) = install.map(|install| install.snapshot)
+        let Some(SnapshotInstall { snapshot, step: SnapshotInstallPhase::Done, .. }) = self.install.take()
         else {
             return Err(Error::corrupt("snapshot to install was not received"));
         };
+        let ReceivedSnapshot { applied, state: mut new } = snapshot;
         if applied.position.index != ready.snapshot().get_metadata().index {
             return Err(Error::corrupt("received snapshot does not match the one to install"));
         }
+
         for number in self.proposals.drain_through_term(applied.position.term) {
             let reason = "a snapshot was installed meanwhile; the request may have been done".into();
             self.results.push((number, Err(Error::Unavailable { reason })));
         }
+
         new.publish(i64::MAX);
         new.continue_records_version(state);
         *state = new;
+
         let dropped = self.node.mut_store().reset_to_snapshot(applied);
         record::delete_install_marker(batch);
         record::put_truncated(batch, self.node.store().truncated());
-        // Do not delete log entries that this batch also writes, because a batch must not contain a key twice.
-        dropped
-            .filter(|index| ready.entries().iter().all(|entry| entry.index != *index))
-            .for_each(|index| record::delete_entry(batch, index));
+        for index in dropped {
+            // Do not delete log entries that this batch also writes, because a batch must not contain a key twice.
+            if ready.entries().iter().all(|entry| entry.index != index) {
+                record::delete_entry(batch, index);
+            }
+        }
         self.sweeping = true;
         Ok(())
     }

@@ -39,15 +39,19 @@ impl RaftCore {
         if self.mutation == Some(crate::raft::mutation::Mutation::LeaveAtOnce) {
             return;
         }
-        let prs = self.node.raft.prs();
+
         // Voters that lack the log entry of the leader's removal get it later from the voters that have it.
-        let to: BTreeMap<_, _> = prs
+        let tracker = self.node.raft.prs();
+        let unacknowledged: BTreeMap<_, _> = tracker
             .iter()
-            .filter(|(id, progress)| prs.conf().voters().contains(**id) && progress.matched >= change)
+            .filter(|(id, progress)| tracker.conf().voters().contains(**id) && progress.matched >= change)
             .map(|(id, progress)| (*id, progress.matched))
             .collect();
-        self.leader_removal =
-            (!to.is_empty()).then_some(LeaderRemoval { unacknowledged: to, change_index: change, ticks: 0 });
+        self.leader_removal = if unacknowledged.is_empty() {
+            None
+        } else {
+            Some(LeaderRemoval { unacknowledged, change_index: change, ticks: 0 })
+        };
     }
 
     /// Returns whether this member has stopped participating in the group.
@@ -61,21 +65,21 @@ impl RaftCore {
         removal.ticks += 1;
         if removal.ticks > MAX_ELECTION_TIMEOUTS * self.config.election_ticks {
             self.leader_removal = None;
-        } else if removal.ticks.is_multiple_of(self.config.heartbeat_ticks) {
-            let raft = &self.node.raft;
-            let heartbeat = |(to, matched): (&u64, &u64)| {
-                let commit = raft.raft_log.committed.min(*matched);
-                let mut message =
-                    Message { from: raft.id, to: *to, term: raft.term, commit, ..Message::default() };
-                message.set_msg_type(MessageType::MsgHeartbeat);
-                message
-            };
-            let messages: Vec<_> = removal.unacknowledged.iter().map(heartbeat).collect();
-            for message in messages {
-                if let Ok(bytes) = message.write_to_bytes() {
-                    let frame = self.outgoing(message.to, &PeerFrame::Raft(bytes.into()));
-                    self.outbox.push(frame);
-                }
+            return;
+        }
+        if !removal.ticks.is_multiple_of(self.config.heartbeat_ticks) {
+            return;
+        }
+
+        let raft = &self.node.raft;
+        for (to, matched) in removal.unacknowledged.clone() {
+            // As in any heartbeat, the commit index must not exceed what the follower has.
+            let commit = raft.raft_log.committed.min(matched);
+            let mut message = Message { from: raft.id, to, term: raft.term, commit, ..Message::default() };
+            message.set_msg_type(MessageType::MsgHeartbeat);
+            if let Ok(bytes) = message.write_to_bytes() {
+                let frame = self.outgoing(to, &PeerFrame::Raft(bytes.into()));
+                self.outbox.push(frame);
             }
         }
     }
@@ -83,8 +87,10 @@ impl RaftCore {
     /// Handles a frame received after removal, which may acknowledge the commit.
     pub(super) fn handle_removal_ack(&mut self, from: u64, frame: &PeerFrame) {
         let (Some(removal), PeerFrame::Raft(bytes)) = (&mut self.leader_removal, frame) else { return };
-        let acknowledges = |message: Message| message.from == from && message.commit >= removal.change_index;
-        if Message::parse_from_bytes(bytes).is_ok_and(acknowledges) {
+        if let Ok(message) = Message::parse_from_bytes(bytes)
+            && message.from == from
+            && message.commit >= removal.change_index
+        {
             removal.unacknowledged.remove(&from);
         }
         if removal.unacknowledged.is_empty() {

@@ -23,7 +23,9 @@ impl RaftCore {
     /// Applies the injected bug, if any, to entries that are about to be applied.
     pub(super) fn apply_mutation(&self, mut entries: Vec<Entry>) -> Vec<Entry> {
         if self.mutation == Some(Mutation::SkipRange) {
-            entries.iter_mut().for_each(|entry| self.skip_range(entry));
+            for entry in &mut entries {
+                self.skip_range(entry);
+            }
         }
         entries
     }
@@ -61,14 +63,9 @@ impl RaftCore {
         self.node.raft.hard_state()
     }
 
-    /// Returns the current term if this member is the leader.
-    pub(crate) fn leader_term(&self) -> Option<u64> {
-        self.is_leader().then_some(self.node.raft.term)
-    }
-
     /// Returns the current term if this member is the leader and holds a valid read lease.
     pub(crate) fn read_lease_term(&self, now: Instant) -> Option<u64> {
-        self.leader_term().filter(|_| self.has_read_lease(now))
+        if self.has_read_lease(now) { self.leader_term() } else { None }
     }
 
     /// Returns the position of the last truncated entry, and the retained entries. Yields no entries during a

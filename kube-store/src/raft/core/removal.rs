@@ -33,8 +33,11 @@ impl RaftCore {
     pub(crate) fn report_removal(&mut self, peer: Option<u64>) {
         self.removal_reports.age.insert(peer, 0);
         let voters: Vec<u64> = self.node.raft.prs().conf().voters().ids().iter().collect();
-        let others = voters.iter().filter(|id| !self.removal_reports.age.contains_key(&Some(**id)));
-        self.removal_reported |= !voters.is_empty() && others.count() <= voters.len() / 2;
+        let not_reporting =
+            voters.iter().filter(|id| !self.removal_reports.age.contains_key(&Some(**id))).count();
+        if !voters.is_empty() && not_reporting <= voters.len() / 2 {
+            self.removal_reported = true;
+        }
     }
 
     pub(super) fn tick_removal_reports(&mut self) {
@@ -48,8 +51,14 @@ impl RaftCore {
             // several election timeouts to notice, and its followers take longer.
             *age <= 3 * grace && !peer.is_some_and(|id| removed.contains(&id))
         });
-        reports.leaderless_ticks =
-            if reports.age.is_empty() || is_leader { 0 } else { reports.leaderless_ticks + 1 };
-        self.removal_reported |= reports.leaderless_ticks >= grace;
+
+        if reports.age.is_empty() || is_leader {
+            reports.leaderless_ticks = 0;
+        } else {
+            reports.leaderless_ticks += 1;
+        }
+        if reports.leaderless_ticks >= grace {
+            self.removal_reported = true;
+        }
     }
 }

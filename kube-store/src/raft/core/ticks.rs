@@ -24,20 +24,26 @@ impl RaftCore {
         if self.is_missing_lost_entries() {
             self.suppress_campaign();
         }
+
         self.node.tick();
         self.lease.tick();
         self.tick_removal_reports();
         self.set_election_timeout();
+
         let timeout_ticks = self.config.election_ticks;
         self.reads.tick(timeout_ticks);
         self.retry_proposals(timeout_ticks, state, now);
         self.tick_transfers(timeout_ticks);
+
         if self.is_leader() {
             self.expire_leases(state, now);
             self.checkpoint_leases(state, now);
         }
+
         self.idle_ticks += 1;
-        self.flush |= self.idle_ticks >= IDLE_FLUSH_TICKS;
+        if self.idle_ticks >= IDLE_FLUSH_TICKS {
+            self.flush = true;
+        }
     }
 
     /// Adjusts the election timer so that this member can vote for a candidate but never campaigns itself.
@@ -64,7 +70,9 @@ impl RaftCore {
                 ProposalState::Appended { .. } => {}
             }
         }
-        to_retry.into_iter().for_each(|number| self.dispatch_proposal(number, state, now));
+        for number in to_retry {
+            self.dispatch_proposal(number, state, now);
+        }
     }
 
     fn tick_transfers(&mut self, timeout_ticks: usize) {
@@ -81,17 +89,24 @@ impl RaftCore {
     /// Resets per-leader state when leadership changes. A new leader extends all leases and forgets pending
     /// expirations.
     pub(super) fn handle_leader_change(&mut self, state: &mut MvccState, now: Instant) {
-        let leading = self.is_leader().then_some(self.node.raft.term);
-        if leading != self.leading_term {
-            self.leading_term = leading;
-            self.expiring.clear();
-            self.transfers.abort_outgoing();
-            self.invalidate_read_lease();
-            self.last_checkpoint = now;
-            if leading.is_some() {
-                state.promote_leases(now);
-            }
+        let leading = self.leader_term();
+        if leading == self.leading_term {
+            return;
         }
+
+        self.leading_term = leading;
+        self.expiring.clear();
+        self.transfers.abort_outgoing();
+        self.invalidate_read_lease();
+        self.last_checkpoint = now;
+        if leading.is_some() {
+            state.promote_leases(now);
+        }
+    }
+
+    /// Returns the current term if this member is the leader.
+    pub(crate) fn leader_term(&self) -> Option<u64> {
+        if self.is_leader() { Some(self.node.raft.term) } else { None }
     }
 
     /// Periodically replicates the remaining TTLs of long leases, which a restarted or new member would not

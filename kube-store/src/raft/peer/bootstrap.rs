@@ -5,15 +5,18 @@ use std::time::Duration;
 use futures::future::join_all;
 use sha2::{Digest, Sha256};
 use tokio::time::timeout;
-use tonic::{Code, Request};
+use tonic::Request;
 
 use super::dial::{PeerTls, dial};
 use super::r#gen::messages as pb;
 use super::r#gen::messages::peer_client::PeerClient;
 use super::service::from_wire;
-use super::{CLUSTER_ID_KEY, MEMBER_ID_KEY, MEMBER_REMOVED_MESSAGE};
+use super::{identified_request, is_removal_notice};
 use crate::raft::MemberInfo;
 use crate::{Error, Result};
+
+/// How long [`was_removed`] waits for a peer.
+const REMOVAL_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Derives the cluster ID and the initial members' IDs of a new group. They depend only on the token and the members'
 /// URLs, so every initial member computes the same IDs, and a different token gives a different group with the same
@@ -25,27 +28,30 @@ pub fn derive_cluster_ids(
     token: &str,
     members: impl IntoIterator<Item = (String, Vec<String>)>,
 ) -> (u64, Vec<MemberInfo>) {
-    let member = |(name, mut peer_urls): (String, Vec<String>)| {
+    let mut infos = Vec::new();
+    for (name, mut peer_urls) in members {
         peer_urls.sort();
-        let parts: Vec<&[u8]> = peer_urls.iter().map(String::as_bytes).chain([token.as_bytes()]).collect();
-        MemberInfo { id: hash_to_id(&parts), name, peer_urls, ..MemberInfo::default() }
-    };
-    let mut members: Vec<MemberInfo> = members.into_iter().map(member).collect();
-    members.sort_by_key(|member| member.id);
-    let ids: Vec<[u8; 8]> = members.iter().map(|member| member.id.to_be_bytes()).collect();
-    let ids: Vec<&[u8]> = ids.iter().map(<[u8; 8]>::as_slice).collect();
-    (hash_to_id(&ids), members)
+        let id = hash_to_id(peer_urls.iter().map(String::as_str).chain([token]));
+        infos.push(MemberInfo { id, name, peer_urls, ..MemberInfo::default() });
+    }
+
+    infos.sort_by_key(|member| member.id);
+    let cluster = hash_to_id(infos.iter().map(|member| member.id.to_be_bytes()));
+    (cluster, infos)
 }
 
 /// Derives a non-zero ID from the first 8 bytes of the SHA-256 hash of `parts`.
-fn hash_to_id(parts: &[&[u8]]) -> u64 {
+fn hash_to_id(parts: impl Iterator<Item = impl AsRef<[u8]>>) -> u64 {
     let mut hash = Sha256::new();
     for part in parts {
+        let part = part.as_ref();
         hash.update((part.len() as u64).to_be_bytes());
         hash.update(part);
     }
-    let first = hash.finalize().iter().take(8).fold(0, |number, byte| (number << 8) | u64::from(*byte));
-    first.max(1)
+
+    let mut id = [0; 8];
+    id.copy_from_slice(&hash.finalize()[..8]);
+    u64::from_be_bytes(id).max(1)
 }
 
 /// Fetches the cluster ID and member list, trying the peers at `urls` in turn.
@@ -68,9 +74,10 @@ pub async fn ask_for_members(urls: &[String], tls: Option<&PeerTls>) -> Result<(
 
 async fn fetch_members_from(url: &str, tls: Option<&PeerTls>) -> Result<(u64, Vec<MemberInfo>)> {
     let mut client = PeerClient::new(dial(url, tls).await?);
-    let unavailable = |reason: String| Error::Unavailable { reason: format!("{url}: {reason}") };
-    let response = client.members(Request::new(pb::MembersRequest {})).await;
-    let response = response.map_err(|status| unavailable(status.message().to_owned()))?.into_inner();
+    let response = match client.members(Request::new(pb::MembersRequest {})).await {
+        Ok(response) => response.into_inner(),
+        Err(status) => return Err(Error::Unavailable { reason: format!("{url}: {}", status.message()) }),
+    };
     Ok((response.group, response.members.into_iter().map(from_wire).collect()))
 }
 
@@ -81,33 +88,44 @@ async fn fetch_members_from(url: &str, tls: Option<&PeerTls>) -> Result<(u64, Ve
 ///
 /// Requires the `raft` and `server` features.
 pub async fn was_removed(cluster: u64, id: u64, peers: &[MemberInfo], tls: Option<&PeerTls>) -> bool {
-    let query = async |peer: &MemberInfo| {
-        let urls = peer.peer_urls.iter();
-        let responses =
-            urls.map(|url| timeout(Duration::from_secs(1), peer_reports_removed(url, cluster, id, tls)));
-        join_all(responses).await.into_iter().find_map(|response| response.ok().flatten())
-    };
     let mut queries = Vec::new();
     for peer in peers {
-        queries.push(async move { if peer.id == id { Some(false) } else { query(peer).await } });
+        queries.push(ask_peer(peer, cluster, id, tls));
     }
-    let responses = join_all(queries).await;
-    let voters = peers.iter().zip(&responses).filter(|(peer, _)| !peer.learner);
-    let accepting = voters.clone().filter(|(_, response)| **response == Some(false)).count();
-    responses.contains(&Some(true)) && accepting <= voters.count() / 2
+    let answers = join_all(queries).await;
+
+    let mut voters = 0;
+    let mut accepting = 0;
+    for (peer, answer) in peers.iter().zip(&answers) {
+        if !peer.learner {
+            voters += 1;
+            if *answer == Some(false) {
+                accepting += 1;
+            }
+        }
+    }
+    answers.contains(&Some(true)) && accepting <= voters / 2
+}
+
+/// Asks a peer at all its URLs whether member `id` was removed. Returns `None` if none of them answers.
+async fn ask_peer(peer: &MemberInfo, cluster: u64, id: u64, tls: Option<&PeerTls>) -> Option<bool> {
+    if peer.id == id {
+        return Some(false);
+    }
+    let mut queries = Vec::new();
+    for url in &peer.peer_urls {
+        queries.push(timeout(REMOVAL_QUERY_TIMEOUT, peer_reports_removed(url, cluster, id, tls)));
+    }
+    join_all(queries).await.into_iter().find_map(|answer| answer.ok().flatten())
 }
 
 /// Asks one peer whether member `id` was removed. Returns `None` if the peer is unreachable or belongs to
 /// another cluster.
 async fn peer_reports_removed(url: &str, cluster: u64, id: u64, tls: Option<&PeerTls>) -> Option<bool> {
-    let mut request = Request::new(futures::stream::empty::<pb::Frames>());
-    for (name, number) in [(CLUSTER_ID_KEY, cluster), (MEMBER_ID_KEY, id)] {
-        request.metadata_mut().insert(name, format!("{number:x}").parse().ok()?);
-    }
+    let request = identified_request(futures::stream::empty::<pb::Frames>(), cluster, id);
     match PeerClient::new(dial(url, tls).await.ok()?).messages(request).await {
         Ok(_) => Some(false),
-        Err(status) => (status.code() == Code::PermissionDenied
-            && status.message() == MEMBER_REMOVED_MESSAGE)
-            .then_some(true),
+        Err(status) if is_removal_notice(&status) => Some(true),
+        Err(_) => None,
     }
 }

@@ -9,20 +9,19 @@ use kube_shared_base::Outage;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
-use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
-use tonic::{Code, Request, Status};
+use tonic::{Code, Status};
 
 use super::dial::{PeerTls, dial};
 use super::r#gen::messages as pb;
 use super::r#gen::messages::peer_client::PeerClient;
 use super::metrics::{LinkMetrics, PeerMetrics};
 use super::send_queue::SendQueue;
-use super::{CLUSTER_ID_KEY, MAX_MESSAGE_BYTES, MEMBER_ID_KEY, MEMBER_REMOVED_MESSAGE};
+use super::{MAX_MESSAGE_BYTES, identified_request, is_removal_notice};
 use crate::raft::{Inbox, MemberInfo, Transport};
 
-/// The initial and the maximum reconnect backoff.
-const RECONNECT_BACKOFF: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(1)];
+const INITIAL_RECONNECT_BACKOFF: Duration = Duration::from_millis(20);
+const MAX_RECONNECT_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The interval between round-trip time probes of a peer.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
@@ -107,24 +106,33 @@ impl PeerNetwork {
     }
 
     fn link(&self, member: &MemberInfo) -> PeerLink {
-        let queue = || Arc::new(SendQueue::new(self.0.config.queue_bytes));
-        let messages = queue();
-        let snapshots = queue();
-        let send = |kind, queue: &Arc<SendQueue>| {
-            let sender = PeerSender {
-                kind,
-                queue: queue.clone(),
-                to: member.id,
-                urls: member.peer_urls.clone(),
-                from: (self.0.config.cluster, self.0.config.id),
-                tls: self.0.config.tls.clone(),
-                inbox: self.0.inbox.clone(),
-                metrics: self.0.metrics.for_peer(member.id),
-            };
-            AbortOnDropHandle::new(tokio::spawn(sender.run()))
-        };
-        let tasks = [send(PeerStreamKind::Messages, &messages), send(PeerStreamKind::Snapshots, &snapshots)];
+        let messages = Arc::new(SendQueue::new(self.0.config.queue_bytes));
+        let snapshots = Arc::new(SendQueue::new(self.0.config.queue_bytes));
+        let tasks = [
+            self.spawn_sender(member, PeerStreamKind::Messages, &messages),
+            self.spawn_sender(member, PeerStreamKind::Snapshots, &snapshots),
+        ];
         PeerLink { urls: member.peer_urls.clone(), messages, snapshots, _tasks: tasks }
+    }
+
+    fn spawn_sender(
+        &self,
+        member: &MemberInfo,
+        kind: PeerStreamKind,
+        queue: &Arc<SendQueue>,
+    ) -> AbortOnDropHandle<()> {
+        let sender = PeerSender {
+            kind,
+            queue: queue.clone(),
+            to: member.id,
+            urls: member.peer_urls.clone(),
+            cluster: self.0.config.cluster,
+            from: self.0.config.id,
+            tls: self.0.config.tls.clone(),
+            inbox: self.0.inbox.clone(),
+            metrics: self.0.metrics.for_peer(member.id),
+        };
+        AbortOnDropHandle::new(tokio::spawn(sender.run()))
     }
 
     fn push(&self, to: u64, frame: Bytes, kind: PeerStreamKind) {
@@ -166,7 +174,8 @@ struct PeerSender {
     queue: Arc<SendQueue>,
     to: u64,
     urls: Vec<String>,
-    from: (u64, u64),
+    cluster: u64,
+    from: u64,
     tls: Option<PeerTls>,
     inbox: Arc<OnceLock<Inbox>>,
     metrics: Arc<LinkMetrics>,
@@ -175,25 +184,28 @@ struct PeerSender {
 impl PeerSender {
     /// Connects whenever frames are queued, cycling through the peer's URLs, until the link is dropped.
     async fn run(self) {
-        let [initial_backoff, max_backoff] = RECONNECT_BACKOFF;
-        let mut backoff = initial_backoff;
+        let mut backoff = INITIAL_RECONNECT_BACKOFF;
         let mut outage = Outage::default();
         for url in self.urls.iter().cycle() {
             self.queue.wait().await;
             let started = Instant::now();
             let ended = self.send(url, &mut outage).await;
+
             self.metrics.connection_failures.add(1);
             // The queued frames would be stale by the time the peer is reachable again.
             self.queue.clear();
-            if started.elapsed() > max_backoff {
-                backoff = initial_backoff;
-            }
             self.report_disconnect(&ended, &mut outage);
+
+            // A connection that lasted was not a failed attempt, so the next one need not wait long.
+            if started.elapsed() > MAX_RECONNECT_BACKOFF {
+                backoff = INITIAL_RECONNECT_BACKOFF;
+            }
             tokio::time::sleep(backoff).await;
-            backoff = (backoff * 2).min(max_backoff);
+            backoff = (backoff * 2).min(MAX_RECONNECT_BACKOFF);
         }
     }
 
+    /// Connects to `url` and sends frames until the connection ends. Returns why it did.
     async fn send(&self, url: &str, outage: &mut Outage) -> Status {
         let channel = match dial(url, self.tls.as_ref()).await {
             Ok(channel) => channel,
@@ -202,19 +214,15 @@ impl PeerSender {
         };
         let mut client = PeerClient::new(channel).max_encoding_message_size(MAX_MESSAGE_BYTES);
         let probing = probe(client.clone(), self.metrics.clone(), outage);
+
         let queue = (self.queue.clone(), self.metrics.clone());
         let batches = futures::stream::unfold(queue, |(queue, metrics)| async move {
             let frames = queue.next_batch().await;
             metrics.sent.add(frames.iter().map(|frame| frame.len() as u64).sum());
             Some((pb::Frames { frames }, (queue, metrics)))
         });
-        let mut request = Request::new(batches);
-        for (name, number) in [(CLUSTER_ID_KEY, self.from.0), (MEMBER_ID_KEY, self.from.1)] {
-            // Hex digits are always a valid metadata value.
-            if let Ok(value) = AsciiMetadataValue::try_from(format!("{number:x}")) {
-                request.metadata_mut().insert(name, value);
-            }
-        }
+        let request = identified_request(batches, self.cluster, self.from);
+
         let ended = match self.kind {
             PeerStreamKind::Messages => tokio::select! {
                 ended = client.messages(request) => ended,
@@ -222,13 +230,16 @@ impl PeerSender {
             },
             PeerStreamKind::Snapshots => client.snapshots(request).await,
         };
-        ended.map_or_else(|status| status, |_| Status::unavailable("peer closed the stream"))
+        match ended {
+            Ok(_) => Status::unavailable("peer closed the stream"),
+            Err(status) => status,
+        }
     }
 
     fn report_disconnect(&self, ended: &Status, outage: &mut Outage) {
         let reason = ended.message();
         let peer = format!("the Raft peer {:x} at {}", self.to, self.urls.join(", "));
-        if ended.code() == Code::PermissionDenied && reason == MEMBER_REMOVED_MESSAGE {
+        if is_removal_notice(ended) {
             if let Some(inbox) = self.inbox.get() {
                 inbox.removed_by(self.to);
             }

@@ -69,11 +69,11 @@ impl QueuedFrames {
     fn pop_batch(&mut self) -> Vec<Bytes> {
         let mut batch = Vec::new();
         let mut bytes = 0;
-        while let Some(frame) = self.frames.front()
-            && (batch.is_empty() || bytes + frame.len() <= MAX_BATCH_BYTES)
+        while let Some(frame) =
+            self.frames.pop_front_if(|frame| batch.is_empty() || bytes + frame.len() <= MAX_BATCH_BYTES)
         {
             bytes += frame.len();
-            batch.extend(self.frames.pop_front());
+            batch.push(frame);
         }
         self.bytes -= bytes;
         batch

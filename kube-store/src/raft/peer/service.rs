@@ -77,11 +77,9 @@ impl PeerServer {
     /// Returns the sender's member ID. Rejects members of other clusters and removed members, which learn of
     /// their removal from this error.
     fn check_sender(&self, metadata: &MetadataMap) -> Result<u64, Status> {
-        let parse_id = |name| {
-            let text = metadata.get(name).and_then(|value| value.to_str().ok());
-            text.and_then(|text| u64::from_str_radix(text, 16).ok())
-        };
-        let (Some(cluster), Some(member)) = (parse_id(CLUSTER_ID_KEY), parse_id(MEMBER_ID_KEY)) else {
+        let (Some(cluster), Some(member)) =
+            (hex_id(metadata, CLUSTER_ID_KEY), hex_id(metadata, MEMBER_ID_KEY))
+        else {
             return Err(Status::invalid_argument("request has no valid cluster ID or member ID"));
         };
         if cluster != self.cluster {
@@ -111,7 +109,10 @@ impl PeerServer {
             let Some(batch) = batch else { return Ok(Response::new(pb::Taken {})) };
             let frames = batch?.frames;
             metrics.received.add(frames.iter().map(|frame| frame.len() as u64).sum());
-            frames.into_iter().for_each(|frame| self.inbox.deliver(frame));
+            for frame in frames {
+                self.inbox.deliver(frame);
+            }
+            // The sender may have been removed since it connected.
             self.check_sender(&metadata)?;
         }
     }
@@ -134,6 +135,10 @@ impl pb::peer_server::Peer for PeerServer {
         let members = self.status.borrow().members.iter().map(to_wire).collect();
         Ok(Response::new(pb::MembersResponse { group: self.cluster, members }))
     }
+}
+
+fn hex_id(metadata: &MetadataMap, key: &str) -> Option<u64> {
+    u64::from_str_radix(metadata.get(key)?.to_str().ok()?, 16).ok()
 }
 
 fn to_wire(member: &MemberInfo) -> pb::Member {
