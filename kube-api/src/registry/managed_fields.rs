@@ -61,7 +61,7 @@ impl Registry {
         // The computation cannot wait for a conversion webhook. It notes the conversion that it lacks, and is
         // repeated once that is done.
         loop {
-            let updated = managed_fields_after_update(managed_fields, (old, new), &versions, &manager);
+            let updated = managed_fields_after_update(managed_fields, old, new, &versions, &manager);
             match versions.conversions.resolve(&subject.kind, &*self.reader).await {
                 Ok(true) => continue,
                 Ok(false) => return updated,

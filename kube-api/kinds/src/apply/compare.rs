@@ -23,11 +23,17 @@ impl FieldChanges {
         self.added_or_modified.is_empty() && self.removed.is_empty()
     }
 
+    /// Returns the change of a field without children, given its new value.
     fn for_leaf(new: Option<&Value>) -> Self {
-        match new {
-            Some(_) => Self { added_or_modified: FieldSet::member(), ..Self::default() },
-            None => Self { removed: FieldSet::member(), ..Self::default() },
-        }
+        if new.is_some() { Self::leaf_modified() } else { Self::leaf_removed() }
+    }
+
+    fn leaf_modified() -> Self {
+        Self { added_or_modified: FieldSet::member(), ..Self::default() }
+    }
+
+    fn leaf_removed() -> Self {
+        Self { removed: FieldSet::member(), ..Self::default() }
     }
 }
 
@@ -80,11 +86,14 @@ pub(super) fn compare(old: Option<&Value>, new: Option<&Value>, shape: MergeStra
                 return FieldChanges::for_leaf(new);
             }
             let mut changes = compare_maps(before, after, shape, &|_| true);
-            changes.added_or_modified.is_member |=
-                is_scalar(old) != is_scalar(new) && old.is_some() && new.is_some();
+            // Where a scalar and an object replace each other, the field itself is modified too.
+            if is_scalar(old) != is_scalar(new) && old.is_some() && new.is_some() {
+                changes.added_or_modified.is_member = true;
+            }
             changes
         }
     };
+
     // A value that is added or removed is itself a change, in addition to its children.
     changes.added_or_modified.is_member |= old.is_none();
     changes.removed.is_member |= new.is_none();
@@ -119,35 +128,47 @@ pub(super) fn compare_maps(
     builder.into()
 }
 
+/// The items of the old and the new list that have the same key.
+#[derive(Default)]
+struct ItemsWithKey<'v> {
+    before: Vec<&'v Value>,
+    after: Vec<&'v Value>,
+}
+
 /// Compares two lists of type `set` or `map`, ignoring order. Items with the same key are
 /// treated as one.
 fn compare_lists(old: &[Value], new: &[Value], shape: MergeStrategy<'_>) -> FieldChanges {
-    let mut by_key: BTreeMap<String, [Vec<&Value>; 2]> = BTreeMap::new();
-    for (side, list) in [old, new].into_iter().enumerate() {
-        for item in list {
-            if let Some(element) = shape.path_element(item)
-                && let Some(items) = by_key.entry(element).or_default().get_mut(side)
-            {
-                items.push(item);
-            }
+    let mut by_key: BTreeMap<String, ItemsWithKey<'_>> = BTreeMap::new();
+    for item in old {
+        if let Some(element) = shape.path_element(item) {
+            by_key.entry(element).or_default().before.push(item);
         }
     }
+    for item in new {
+        if let Some(element) = shape.path_element(item) {
+            by_key.entry(element).or_default().after.push(item);
+        }
+    }
+
     let mut builder = FieldChangesBuilder::default();
-    for (element, [before, after]) in by_key {
+    for (element, ItemsWithKey { before, after }) in by_key {
         let mut add = |changes| builder.add(|| element.clone(), changes);
         match (before.as_slice(), after.as_slice()) {
             ([] | [_], [] | [_]) => {
                 add(compare(before.first().copied(), after.first().copied(), shape.items()));
             }
+            // Duplicates cannot be told apart, so together they count as one field without children.
             ([_, _, ..], [_, _, ..]) if before == after => {}
-            ([_, _, ..], [_, _, ..]) | ([], _) => add(FieldChanges::for_leaf(Some(&Value::Null))),
+            ([_, _, ..], [_, _, ..]) | ([], _) => add(FieldChanges::leaf_modified()),
+            // The duplicates are gone, and at most one item takes their place.
             ([_, _, ..], _) => {
                 add(compare(None, after.first().copied(), shape.items()));
-                add(FieldChanges::for_leaf(None));
+                add(FieldChanges::leaf_removed());
             }
+            // Duplicates take the place of a single item.
             ([one], _) => {
                 add(compare(Some(one), None, shape.items()));
-                add(FieldChanges::for_leaf(Some(&Value::Null)));
+                add(FieldChanges::leaf_modified());
             }
         }
     }

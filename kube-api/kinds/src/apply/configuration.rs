@@ -6,9 +6,7 @@ use serde_json::Value;
 
 use super::cross_version::ApiVersions;
 use super::field_set::FieldSet;
-use super::managers::{
-    FieldManager, FieldManagers, ManagedFieldsEntry, ManagedFieldsOperation, ObjectChange,
-};
+use super::managers::{FieldManager, FieldManagers, ManagedFieldsOperation, ObjectChange};
 use super::merge::merge;
 use super::prune::prune;
 use super::scope::ManagedFieldsScope;
@@ -50,11 +48,13 @@ pub fn apply(
     }
 
     let empty = scope.empty_object();
-    let mut managers = live.map_or_else(FieldManagers::default, |(object, text)| {
-        parse_or_seed_managers(object, text, scope, manager)
-    });
-    let object = live.map_or(&empty, |(object, _)| object);
+    let (object, mut managers) = match live {
+        Some((object, text)) => (object, parse_or_seed_managers(object, text, scope, manager)),
+        None => (&empty, FieldManagers::default()),
+    };
     managers.follow_schema_changes(versions);
+
+    // The manager's previous entry tells which fields it has stopped applying.
     let previous = managers.entry_for(manager).cloned();
     managers.set_owned(manager, &scope.applied_fields(config));
 
@@ -75,6 +75,7 @@ pub fn apply(
     }
 
     managers.release_changed(&change, Some(manager));
+    // An apply that changes nothing keeps its timestamp, which would otherwise be a change of its own.
     if merged == *object {
         managers.set_time(manager, previous.and_then(|previous| previous.time));
     }
@@ -113,12 +114,18 @@ fn find_conflicts(
     change: &ObjectChange<'_>,
     manager: &FieldManager<'_>,
 ) -> Vec<ManagerConflict> {
-    let conflict = |entry: &ManagedFieldsEntry| {
+    let mut conflicts = Vec::new();
+    for entry in managers.0.iter().filter(|entry| !entry.belongs_to(manager)) {
+        // An entry cannot conflict if its API version is gone.
+        let Some(changes) = change.in_version(&entry.api_version) else { continue };
+
         let mut fields = entry.fields();
-        fields.intersect(&change.in_version(&entry.api_version)?.added_or_modified);
-        (!fields.is_empty()).then(|| ManagerConflict { manager: entry.describe_manager(), fields })
-    };
-    managers.0.iter().filter(|entry| !entry.belongs_to(manager)).filter_map(conflict).collect()
+        fields.intersect(&changes.added_or_modified);
+        if !fields.is_empty() {
+            conflicts.push(ManagerConflict { manager: entry.describe_manager(), fields });
+        }
+    }
+    conflicts
 }
 
 fn to_field_conflicts(conflicts: &[ManagerConflict]) -> Vec<FieldConflict> {

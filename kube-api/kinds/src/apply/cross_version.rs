@@ -54,6 +54,8 @@ impl ApiVersions<'_> {
         let converted_old = self.convert(old.clone(), version);
         let converted_new = self.convert(new.clone(), version);
 
+        // With a conversion missing, the objects may still be in the request's version. This result is
+        // provisional, because the caller repeats the computation.
         if self.conversions.missing.lock().is_some() {
             return Some(self.scope.changes(old, new));
         }

@@ -15,23 +15,39 @@ pub(super) fn field(name: &str) -> String {
 
 /// Returns the path element for an item of a `set` list; `None` if the item is not a scalar.
 pub(super) fn scalar(item: &Value) -> Option<String> {
-    let is_scalar = !matches!(item, Value::Null | Value::Array(_) | Value::Object(_));
-    is_scalar.then(|| format!("v:{item}"))
+    match item {
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
+        Value::Bool(_) | Value::Number(_) | Value::String(_) => Some(format!("v:{item}")),
+    }
 }
 
 /// Returns the path element for an item of a `map` list. An omitted key takes its default; `None` if the item
 /// has no keys at all.
 pub(super) fn keyed(item: &Value, keys: &[String], schema: &Schema) -> Option<String> {
     let map = item.as_object()?;
-    let default = |key: &str| schema.as_struct()?.property(key)?.schema.default.as_ref();
-    let value = |key: &str| map.get(key).filter(|value| !value.is_null()).or_else(|| default(key));
-    let mut found: Vec<(&str, &Value)> =
-        keys.iter().filter_map(|key| Some((key.as_str(), value(key)?))).collect();
+    let mut found: Vec<(&str, &Value)> = Vec::with_capacity(keys.len());
+    for key in keys {
+        let given = map.get(key).filter(|value| !value.is_null());
+        if let Some(value) = given.or_else(|| default_of(schema, key)) {
+            found.push((key.as_str(), value));
+        }
+    }
+    if found.is_empty() {
+        return None;
+    }
+
+    // Path elements are compared as text, so the keys must have one order.
     found.sort_by_key(|(key, _)| *key);
+
+    // Neither step can fail: JSON values always serialize, and the output is UTF-8.
     let mut element = Vec::with_capacity(64);
     element.extend_from_slice(b"k:");
     serde_json::Serializer::new(&mut element).collect_map(found.iter().copied()).ok()?;
-    String::from_utf8(element).ok().filter(|_| !found.is_empty())
+    String::from_utf8(element).ok()
+}
+
+fn default_of<'s>(schema: &'s Schema, field: &str) -> Option<&'s Value> {
+    schema.as_struct()?.property(field)?.schema.default.as_ref()
 }
 
 /// Normalizes a path element from a client or another server; `None` if its type prefix is unknown.

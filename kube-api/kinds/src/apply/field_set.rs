@@ -29,10 +29,12 @@ impl FieldSet {
 
     /// Returns a set that holds the field at a JSON pointer.
     pub(super) fn from_pointer(pointer: &str) -> Self {
-        let names = pointer.trim_start_matches('/').rsplit('/');
-        names.fold(Self::member(), |child, name| {
-            Self::from_children(vec![(element::field(&name.replace("~1", "/").replace("~0", "~")), child)])
-        })
+        let mut fields = Self::member();
+        for segment in pointer.trim_start_matches('/').rsplit('/') {
+            let name = segment.replace("~1", "/").replace("~0", "~");
+            fields = Self::from_children(vec![(element::field(&name), fields)]);
+        }
+        fields
     }
 
     /// Builds a set from children, which may be unsorted, duplicated or empty.
@@ -98,10 +100,9 @@ impl FieldSet {
     pub(super) fn intersect(&mut self, other: &Self) {
         self.is_member &= other.is_member;
         self.children.retain_mut(|(element, child)| {
-            other.child(element).is_some_and(|common| {
-                child.intersect(common);
-                !child.is_empty()
-            })
+            let Some(common) = other.child(element) else { return false };
+            child.intersect(common);
+            !child.is_empty()
         });
     }
 
@@ -173,12 +174,21 @@ impl Serialize for FieldSet {
 impl FieldSet {
     /// Parses a `fieldsV1` value. The root is not a member, because no manager owns a whole object.
     pub(super) fn parse(text: &str) -> Option<Self> {
-        let scan = |text: &str| {
-            let mut scanner = JsonScanner::new(text.as_bytes());
-            Self::scan(&mut scanner, PARSER_LIMIT).filter(|_| scanner.rest().is_empty())
-        };
-        let without_whitespace = || Some(decode_embedded_json(text.as_bytes()).ok()?.to_string());
-        let fields = scan(text).or_else(|| scan(&without_whitespace()?))?;
+        if let Some(fields) = Self::parse_compact(text) {
+            return Some(fields);
+        }
+
+        // The scanner rejects whitespace, which a round trip through the general parser removes.
+        let value = decode_embedded_json(text.as_bytes()).ok()?;
+        Self::parse_compact(&value.to_string())
+    }
+
+    fn parse_compact(text: &str) -> Option<Self> {
+        let mut scanner = JsonScanner::new(text.as_bytes());
+        let fields = Self::scan(&mut scanner, PARSER_LIMIT)?;
+        if !scanner.rest().is_empty() {
+            return None;
+        }
         Some(Self { is_member: false, ..fields })
     }
 
@@ -188,20 +198,23 @@ impl FieldSet {
         if !has_more {
             return Some(Self::member());
         }
+
         let mut is_member = false;
         let mut children = Vec::new();
         while has_more {
             let key = scanner.key()?;
-            let is_member_key = *key == *MEMBER_KEY.as_bytes();
-            is_member |= is_member_key;
-            let element = if is_member_key { None } else { Some(String::from_utf8(key.into_owned()).ok()?) };
-            match element.and_then(element::canonical) {
-                Some(element) => children.push((element, Self::scan(scanner, depth)?)),
-                // This also ignores unknown types of path element, which a later version may define.
-                None => _ = scanner.value_text()?,
+            if *key == *MEMBER_KEY.as_bytes() {
+                is_member = true;
+                scanner.value_text()?;
+            } else if let Some(element) = element::canonical(String::from_utf8(key.into_owned()).ok()?) {
+                children.push((element, Self::scan(scanner, depth)?));
+            } else {
+                // Ignore unknown types of path element, which a later version may define.
+                scanner.value_text()?;
             }
             has_more = scanner.next(b'}')?;
         }
+
         let fields = Self::from_children(children);
         Some(Self { is_member: is_member || fields.children.is_empty(), ..fields })
     }

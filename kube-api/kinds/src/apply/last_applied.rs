@@ -19,8 +19,8 @@ const KUBECTL_MANAGER: &str = "kubectl";
 const MAX_ANNOTATIONS_BYTES: usize = 256 * 1024;
 
 fn annotation(object: &Value) -> Option<&str> {
-    let text = object.get("metadata")?.get("annotations")?.get(LAST_APPLIED_ANNOTATION)?.as_str()?;
-    (!text.is_empty()).then_some(text)
+    let annotations = object.get("metadata")?.get("annotations")?;
+    annotations.get(LAST_APPLIED_ANNOTATION)?.as_str().filter(|text| !text.is_empty())
 }
 
 /// Drops the conflicts on fields that kubectl set with client-side apply, if the manager is `kubectl`.
@@ -62,14 +62,20 @@ pub(super) fn update_annotation(object: &mut Value, manager: &str, config: &Valu
     if manager != KUBECTL_MANAGER || annotation(object).is_none() {
         return;
     }
+
+    // The annotation must not contain an earlier copy of itself.
     let mut config = config.clone();
     if let Some(annotations) = annotations_mut(&mut config) {
         annotations.remove(LAST_APPLIED_ANNOTATION);
     }
+
     let Some(annotations) = annotations_mut(object) else { return };
     annotations.insert(LAST_APPLIED_ANNOTATION.to_owned(), format!("{config}\n").into());
-    let size = |(name, text): (&String, &Value)| name.len() + text.as_str().map_or(0, str::len);
-    if annotations.iter().map(size).sum::<usize>() > MAX_ANNOTATIONS_BYTES {
+
+    // Drop the annotation rather than let it make the object fail validation.
+    let size: usize =
+        annotations.iter().map(|(name, text)| name.len() + text.as_str().map_or(0, str::len)).sum();
+    if size > MAX_ANNOTATIONS_BYTES {
         annotations.remove(LAST_APPLIED_ANNOTATION);
     }
 }

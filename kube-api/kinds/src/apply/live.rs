@@ -28,11 +28,13 @@ impl LiveObject {
         if let Some((rest, managed_fields)) = object::split_managed_fields(stored) {
             return Ok(Self { object: object::decode(&rest, revision)?, managed_fields, conversions });
         }
+
+        // The object has no `managedFields`, or its JSON is not compact enough to be split as text.
         let mut object = object::decode(stored, revision)?;
-        let managed_fields = take_managed_fields(&mut object)
-            .filter(|managed_fields| managed_fields.as_array().is_some_and(|list| !list.is_empty()));
-        let managed_fields =
-            managed_fields.map(|managed_fields| managed_fields.to_string()).unwrap_or_default();
+        let managed_fields = match take_managed_fields(&mut object) {
+            Some(Value::Array(entries)) if !entries.is_empty() => Value::Array(entries).to_string(),
+            _ => String::new(),
+        };
         Ok(Self { object, managed_fields, conversions })
     }
 
@@ -65,17 +67,14 @@ pub fn take_client_managed_fields(object: &mut Value, stored: &str) -> Option<Fi
         take_managed_fields(object);
         return None;
     }
-    let entries = given.as_array()?;
-    let is_reset = entries.iter().all(|entry| entry.as_object().is_some_and(serde_json::Map::is_empty));
-    let managed_fields = if is_reset && entries.len() <= 1 {
-        Some(FieldManagers::default())
-    } else {
-        FieldManagers::from_client(given)
+
+    let managers = match given.as_array()?.as_slice() {
+        [] => FieldManagers::default(),
+        [Value::Object(entry)] if entry.is_empty() => FieldManagers::default(),
+        _ => FieldManagers::from_client(given)?,
     };
-    if managed_fields.is_some() {
-        take_managed_fields(object);
-    }
-    managed_fields
+    take_managed_fields(object);
+    Some(managers)
 }
 
 /// Resets the `computed` `managedFields` of a write that would change nothing but their timestamps, so that

@@ -56,6 +56,39 @@ pub struct FieldManager<'w> {
     pub time: String,
 }
 
+impl FieldManager<'_> {
+    fn identity(&self) -> ManagerIdentity<'_> {
+        ManagerIdentity::new(self.operation, self.name, &self.api_version, self.subresource)
+    }
+}
+
+/// The key that tells the entries of `managedFields` apart.
+#[derive(PartialEq, Eq)]
+pub(super) struct ManagerIdentity<'m> {
+    operation: ManagedFieldsOperation,
+    name: &'m str,
+    /// Empty for an `Apply` manager, which has one entry for all API versions.
+    api_version: &'m str,
+    subresource: &'m str,
+}
+
+impl<'m> ManagerIdentity<'m> {
+    fn new(operation: ManagedFieldsOperation, name: &'m str, version: &'m str, subresource: &'m str) -> Self {
+        let api_version = if operation == ManagedFieldsOperation::Apply { "" } else { version };
+        Self { operation, name, api_version, subresource }
+    }
+}
+
+/// The order of the entries of `managedFields`, with the most significant field first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct EntrySortKey<'e> {
+    operation: ManagedFieldsOperation,
+    time: Option<&'e str>,
+    manager: &'e str,
+    api_version: &'e str,
+    subresource: &'e str,
+}
+
 /// One entry of `managedFields`. Its field set stays raw JSON until it is needed. The struct's fields are in
 /// the order of the stored JSON.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -100,16 +133,23 @@ impl ManagedFieldsEntry {
         }
     }
 
-    /// Returns the key that identifies this entry's manager. An `Apply` manager has one entry for all API versions.
-    pub(super) fn identity(&self) -> (ManagedFieldsOperation, &str, &str, &str) {
-        let version = if self.operation == ManagedFieldsOperation::Apply { "" } else { &self.api_version };
-        (self.operation, &self.manager, version, &self.subresource)
+    pub(super) fn identity(&self) -> ManagerIdentity<'_> {
+        ManagerIdentity::new(self.operation, &self.manager, &self.api_version, &self.subresource)
     }
 
     pub(super) fn belongs_to(&self, manager: &FieldManager<'_>) -> bool {
-        let version =
-            if manager.operation == ManagedFieldsOperation::Apply { "" } else { &manager.api_version };
-        self.identity() == (manager.operation, manager.name, version, manager.subresource)
+        self.identity() == manager.identity()
+    }
+
+    fn is_update(&self) -> bool {
+        self.operation == ManagedFieldsOperation::Update
+    }
+
+    /// Whether both entries are equal, apart from their timestamps and the spelling of their field sets.
+    fn eq_ignoring_timestamp(&self, other: &Self) -> bool {
+        self.identity() == other.identity()
+            && self.api_version == other.api_version
+            && (self.fields.get() == other.fields.get() || self.fields() == other.fields())
     }
 
     /// Formats the manager as in upstream's conflict messages.
@@ -124,9 +164,14 @@ impl ManagedFieldsEntry {
         text
     }
 
-    /// Returns the key by which entries are sorted.
-    fn sort_key(&self) -> (ManagedFieldsOperation, Option<&str>, &str, &str, &str) {
-        (self.operation, self.time.as_deref(), &self.manager, &self.api_version, &self.subresource)
+    fn sort_key(&self) -> EntrySortKey<'_> {
+        EntrySortKey {
+            operation: self.operation,
+            time: self.time.as_deref(),
+            manager: &self.manager,
+            api_version: &self.api_version,
+            subresource: &self.subresource,
+        }
     }
 
     /// Merges a later entry into this one, which becomes `ancient-changes`.
@@ -141,13 +186,16 @@ impl ManagedFieldsEntry {
 
     /// Whether this entry may own any of `fields`. A fast text search that can give false positives.
     fn may_own_any(&self, fields: &FieldSet) -> bool {
-        // JSON may escape special characters in several ways, so such a field name counts as found in the raw
-        // `fieldsV1`.
-        let is_plain = |name: &str| name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.:/".contains(&b));
-        let is_named = |element: &str| !is_plain(element) || self.fields.get().contains(element);
         fields
             .children()
-            .any(|(element, part)| is_named(element) && (part.is_member || self.may_own_any(part)))
+            .any(|(element, child)| self.may_contain(element) && (child.is_member || self.may_own_any(child)))
+    }
+
+    /// Whether a path element may occur anywhere in the raw `fieldsV1`.
+    fn may_contain(&self, element: &str) -> bool {
+        // JSON may escape special characters in several ways, so an element that has any counts as found.
+        let is_plain = element.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:/".contains(&byte));
+        !is_plain || self.fields.get().contains(element)
     }
 
     pub(super) fn owns_any(&self, fields: &FieldSet) -> bool {
@@ -164,7 +212,9 @@ impl ManagedFieldsEntry {
 
         let mut fields = self.fields();
         let before = fields.len();
-        released.iter().for_each(|released| fields.subtract(released));
+        for released in released {
+            fields.subtract(released);
+        }
         if fields.len() != before {
             self.set_fields(&fields);
         }
@@ -218,8 +268,10 @@ impl FieldManagers {
     /// Replaces the fields that `manager` owns.
     pub(super) fn set_owned(&mut self, manager: &FieldManager<'_>, fields: &FieldSet) {
         self.0.retain(|entry| !entry.belongs_to(manager));
-        if !fields.is_empty() {
-            self.0.extend(ManagedFieldsEntry::new(manager, fields));
+        if !fields.is_empty()
+            && let Some(entry) = ManagedFieldsEntry::new(manager, fields)
+        {
+            self.0.push(entry);
         }
     }
 
@@ -229,14 +281,8 @@ impl FieldManagers {
 
     /// Whether both have the same managers with the same fields, ignoring timestamps.
     pub(super) fn eq_ignoring_timestamps(&self, other: &Self) -> bool {
-        let same = |entry: &ManagedFieldsEntry| {
-            let mut others = other.0.iter().filter(|other| other.identity() == entry.identity());
-            others.any(|other| {
-                other.api_version == entry.api_version
-                    && (other.fields.get() == entry.fields.get() || other.fields() == entry.fields())
-            })
-        };
-        self.0.len() == other.0.len() && self.0.iter().all(same)
+        self.0.len() == other.0.len()
+            && self.0.iter().all(|entry| other.0.iter().any(|other| other.eq_ignoring_timestamp(entry)))
     }
 
     /// Makes the managers of a part of a value own all of it, if its CRD has since made it atomic.
@@ -270,10 +316,11 @@ impl FieldManagers {
     /// version no longer exists.
     pub(super) fn release_changed(&mut self, change: &ObjectChange<'_>, except: Option<&FieldManager<'_>>) {
         self.0.retain_mut(|entry| {
-            except.is_some_and(|manager| entry.belongs_to(manager))
-                || change
-                    .in_version(&entry.api_version)
-                    .is_some_and(|changes| entry.release(&[&changes.added_or_modified, &changes.removed]))
+            if except.is_some_and(|manager| entry.belongs_to(manager)) {
+                return true;
+            }
+            let Some(changes) = change.in_version(&entry.api_version) else { return false };
+            entry.release(&[&changes.added_or_modified, &changes.removed])
         });
     }
 
@@ -293,20 +340,24 @@ impl FieldManagers {
     /// Merges the oldest `Update` entries of each API version, so that `managedFields` stays bounded on
     /// objects with many managers.
     pub(super) fn cap_update_managers(&mut self) {
-        let is_update = |entry: &ManagedFieldsEntry| entry.operation == ManagedFieldsOperation::Update;
-        let mut surplus = self.0.iter().filter(|e| is_update(e)).count().saturating_sub(MAX_UPDATE_MANAGERS);
+        let updates = self.0.iter().filter(|entry| entry.is_update()).count();
+        let mut surplus = updates.saturating_sub(MAX_UPDATE_MANAGERS);
         if surplus == 0 {
             return;
         }
+
+        // An existing `ancient-changes` entry comes first, so that it absorbs the others.
         self.0.sort_by(|a, b| {
             (a.manager != ANCIENT_CHANGES, a.sort_key()).cmp(&(b.manager != ANCIENT_CHANGES, b.sort_key()))
         });
+
         let mut kept: Vec<ManagedFieldsEntry> = Vec::with_capacity(self.0.len());
         for entry in std::mem::take(&mut self.0) {
-            let mut older = kept.iter_mut().filter(|e| is_update(e) && e.api_version == entry.api_version);
-            match older.next() {
-                Some(older) if surplus > 0 && is_update(&entry) => {
-                    older.absorb(&entry);
+            let oldest =
+                kept.iter_mut().find(|older| older.is_update() && older.api_version == entry.api_version);
+            match oldest {
+                Some(oldest) if surplus > 0 && entry.is_update() => {
+                    oldest.absorb(&entry);
                     surplus -= 1;
                 }
                 _ => kept.push(entry),

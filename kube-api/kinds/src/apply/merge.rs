@@ -10,23 +10,15 @@ use super::merge_strategy::MergeStrategy;
 
 /// Merges every field of `config` into `live`.
 pub(super) fn merge(live: &mut Value, config: &Value, shape: MergeStrategy<'_>) {
-    match (shape, &mut *live, config) {
+    match (&mut *live, config) {
         // A `null` leaves a non-empty map or list unchanged, because other managers may own its children.
-        (
-            MergeStrategy::Struct(_) | MergeStrategy::Map(_) | MergeStrategy::Deduced,
-            Value::Object(map),
-            Value::Null,
-        ) if !map.is_empty() => {}
-        (MergeStrategy::Set | MergeStrategy::Keyed(..), Value::Array(items), Value::Null)
-            if !items.is_empty() => {}
-        (
-            MergeStrategy::Struct(_) | MergeStrategy::Map(_) | MergeStrategy::Deduced,
-            Value::Object(map),
-            Value::Object(config),
-        ) => {
+        (Value::Object(map), Value::Null) if shape.is_granular_map() && !map.is_empty() => {}
+        (Value::Array(items), Value::Null) if shape.is_granular_list() && !items.is_empty() => {}
+
+        (Value::Object(map), Value::Object(config)) if shape.is_granular_map() => {
             merge_maps(map, config, shape);
         }
-        (MergeStrategy::Set | MergeStrategy::Keyed(..), Value::Array(items), Value::Array(config)) => {
+        (Value::Array(items), Value::Array(config)) if shape.is_granular_list() => {
             merge_lists(items, config, shape);
         }
         _ => *live = config.clone(),
@@ -35,9 +27,10 @@ pub(super) fn merge(live: &mut Value, config: &Value, shape: MergeStrategy<'_>) 
 
 fn merge_maps(live: &mut Map<String, Value>, config: &Map<String, Value>, shape: MergeStrategy<'_>) {
     for (name, value) in config {
-        match live.get_mut(name) {
-            Some(existing) => merge(existing, value, shape.field(name)),
-            None => _ = live.insert(name.clone(), value.clone()),
+        if let Some(existing) = live.get_mut(name) {
+            merge(existing, value, shape.field(name));
+        } else {
+            live.insert(name.clone(), value.clone());
         }
     }
 }
@@ -50,32 +43,11 @@ enum LiveListItem {
     Applied(String),
 }
 
-/// Merges a `set` or `map` list. The configuration's items take its order, and each other item stays after
-/// the item that it followed.
-fn merge_lists(live: &mut Vec<Value>, config: &[Value], shape: MergeStrategy<'_>) {
-    let config: Vec<(String, &Value)> =
-        config.iter().filter_map(|item| Some((shape.path_element(item)?, item))).collect();
-    let (items, mut existing) =
-        partition_live_items(live, config.iter().map(|(element, _)| element.as_str()), shape);
-    let shared: Vec<&String> = config.iter().map(|(e, _)| e).filter(|e| existing.contains_key(*e)).collect();
-    let mut items = items.into_iter().peekable();
-    let mut shared = shared.into_iter().peekable();
-    let is_next = |item: &LiveListItem, next: Option<&&String>| matches!((item, next), (LiveListItem::Applied(e), Some(next)) if e == *next);
-    for (element, item) in &config {
-        while let Some(other) = items.next_if(|item| !is_next(item, shared.peek())) {
-            live.extend(other.into_value());
-        }
-        if shared.next_if(|next| *next == element).is_some() {
-            items.next_if(|item| matches!(item, LiveListItem::Applied(next) if next == element));
-        }
-        let mut merged = existing.remove(element).flatten().unwrap_or_default();
-        merge(&mut merged, item, shape.items());
-        live.push(merged);
-    }
-    live.extend(items.filter_map(LiveListItem::into_value));
-}
-
 impl LiveListItem {
+    fn is_applied_as(&self, element: &str) -> bool {
+        matches!(self, Self::Applied(applied) if applied == element)
+    }
+
     fn into_value(self) -> Option<Value> {
         match self {
             Self::Kept(value) => Some(value),
@@ -84,8 +56,42 @@ impl LiveListItem {
     }
 }
 
-/// Separates the live items that are also in the configuration from the others. Live items with a duplicate
-/// key are replaced by the applied item.
+/// Merges a `set` or `map` list. The configuration's items take its order, and each other item stays after
+/// the item that it followed.
+fn merge_lists(live: &mut Vec<Value>, config: &[Value], shape: MergeStrategy<'_>) {
+    let config: Vec<(String, &Value)> =
+        config.iter().filter_map(|item| Some((shape.path_element(item)?, item))).collect();
+    let config_elements = config.iter().map(|(element, _)| element.as_str());
+    let (items, mut existing) = partition_live_items(live, config_elements.clone(), shape);
+
+    // The items that are in both lists, in the configuration's order.
+    let shared: Vec<&str> = config_elements.filter(|element| existing.contains_key(*element)).collect();
+    let mut shared = shared.into_iter().peekable();
+    let mut items = items.into_iter().peekable();
+
+    for (element, item) in &config {
+        // Keep the live items that precede the next shared one.
+        let next_shared = shared.peek().copied();
+        while let Some(other) = items.next_if(|item| next_shared.is_none_or(|next| !item.is_applied_as(next)))
+        {
+            if let Some(kept) = other.into_value() {
+                live.push(kept);
+            }
+        }
+        if next_shared == Some(element.as_str()) {
+            shared.next();
+            items.next_if(|item| item.is_applied_as(element));
+        }
+
+        let mut merged = existing.remove(element).flatten().unwrap_or_default();
+        merge(&mut merged, item, shape.items());
+        live.push(merged);
+    }
+    live.extend(items.filter_map(LiveListItem::into_value));
+}
+
+/// Empties the live list. Returns its positions, and the items that are also in the configuration by path
+/// element. Live items with a duplicate key map to `None`, so that the applied item replaces them.
 fn partition_live_items<'c>(
     live: &mut Vec<Value>,
     applied: impl Iterator<Item = &'c str>,
@@ -93,14 +99,17 @@ fn partition_live_items<'c>(
 ) -> (Vec<LiveListItem>, HashMap<String, Option<Value>>) {
     let applied: HashSet<&str> = applied.collect();
     let mut existing: HashMap<String, Option<Value>> = HashMap::new();
-    let mut sort = |value: Value| match shape.path_element(&value).filter(|e| applied.contains(e.as_str())) {
-        Some(element) => {
-            existing.entry(element.clone()).and_modify(|existing| *existing = None).or_insert(Some(value));
-            LiveListItem::Applied(element)
+    let mut items = Vec::with_capacity(live.len());
+
+    for value in live.drain(..) {
+        match shape.path_element(&value) {
+            Some(element) if applied.contains(element.as_str()) => {
+                existing.entry(element.clone()).and_modify(|first| *first = None).or_insert(Some(value));
+                items.push(LiveListItem::Applied(element));
+            }
+            _ => items.push(LiveListItem::Kept(value)),
         }
-        None => LiveListItem::Kept(value),
-    };
-    let items = live.drain(..).map(&mut sort).collect();
+    }
     (items, existing)
 }
 
@@ -109,20 +118,20 @@ pub(super) fn remove(value: Value, fields: &FieldSet, shape: MergeStrategy<'_>) 
     match value {
         Value::Object(map) if !matches!(shape, MergeStrategy::Atomic) => {
             let kept = map.into_iter().filter_map(|(name, value)| {
-                let value =
-                    remove_from_child(value, fields.child(&element::field(&name)), shape.field(&name))?;
+                let removed = fields.child(&element::field(&name));
+                let value = remove_from_child(value, removed, shape.field(&name))?;
                 Some((name, value))
             });
             let map: Map<String, Value> = kept.collect();
-            (!map.is_empty()).then_some(Value::Object(map))
+            if map.is_empty() { None } else { Some(Value::Object(map)) }
         }
-        Value::Array(items) if matches!(shape, MergeStrategy::Set | MergeStrategy::Keyed(..)) => {
+        Value::Array(items) if shape.is_granular_list() => {
             let kept = items.into_iter().filter_map(|item| {
-                let part = shape.path_element(&item).and_then(|element| fields.child(&element));
-                remove_from_child(item, part, shape.items())
+                let removed = shape.path_element(&item).and_then(|element| fields.child(&element));
+                remove_from_child(item, removed, shape.items())
             });
             let items: Vec<Value> = kept.collect();
-            (!items.is_empty()).then_some(Value::Array(items))
+            if items.is_empty() { None } else { Some(Value::Array(items)) }
         }
         other => Some(other),
     }

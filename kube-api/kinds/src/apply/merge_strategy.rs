@@ -56,21 +56,26 @@ impl<'s> MergeStrategy<'s> {
         }
     }
 
-    /// Returns the merge strategy of a field's value; `None` if the object has no such field.
-    pub(super) fn try_field(self, name: &str) -> Option<Self> {
-        match self {
-            Self::Struct(definition) => match definition.property(name) {
-                Some(property) => Some(Self::from_schema(&property.schema)),
-                None => definition.preserve_unknown.then_some(Self::Deduced),
-            },
-            Self::Map(values) => Some(Self::from_schema(values)),
-            Self::Deduced => Some(Self::Deduced),
-            Self::Atomic | Self::Set | Self::Keyed(..) => None,
-        }
+    /// Whether the fields of an object are merged and owned separately.
+    pub(super) fn is_granular_map(self) -> bool {
+        matches!(self, Self::Struct(_) | Self::Map(_) | Self::Deduced)
     }
 
+    /// Whether the items of a list are merged and owned separately.
+    pub(super) fn is_granular_list(self) -> bool {
+        matches!(self, Self::Set | Self::Keyed(..))
+    }
+
+    /// Returns the merge strategy of a field's value. It is deduced if the schema has no such field.
     pub(super) fn field(self, name: &str) -> Self {
-        self.try_field(name).unwrap_or(Self::Deduced)
+        match self {
+            Self::Struct(definition) => match definition.property(name) {
+                Some(property) => Self::from_schema(&property.schema),
+                None => Self::Deduced,
+            },
+            Self::Map(values) => Self::from_schema(values),
+            Self::Deduced | Self::Atomic | Self::Set | Self::Keyed(..) => Self::Deduced,
+        }
     }
 
     /// Whether the schema declares this field by name, unlike a map key, which the client chooses.

@@ -44,7 +44,7 @@ pub use configuration::{ApplyError, apply};
 pub use cross_version::{ApiVersions, Conversions};
 pub use live::{LiveObject, ignore_timestamp_only_change, take_client_managed_fields, with_managed_fields};
 pub use managers::{FieldManager, FieldManagers, ManagedFieldsOperation};
-pub use overlay::overlay;
+pub use overlay::{OverlayError, overlay};
 pub use scale::{managed_fields_after_scale, managed_fields_of_scale};
 pub use scope::ManagedFieldsScope;
 pub use type_check::go_type;

@@ -7,21 +7,36 @@ use super::merge::merge;
 use super::merge_strategy::MergeStrategy;
 use super::type_check::type_errors;
 
+/// The reason why an apply configuration cannot be merged into an object.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum OverlayError {
+    /// The configuration does not match the schema, with the message of the type check.
+    #[error("failed to convert patch object to typed object: {0}")]
+    SchemaMismatch(String),
+    /// The configuration has a `null` at this path.
+    #[error("failed to convert patch object to typed object: {0}: expected a value, got null")]
+    Null(String),
+    /// The configuration sets the atomic values at these paths.
+    #[error("invalid ApplyConfiguration: may not mutate atomic arrays, maps or structs: {}", .0.join(", "))]
+    Atomic(Vec<String>),
+}
+
 /// Returns `object` with `config` merged into it. Atomic lists, maps and structs are rejected, because
 /// specifying a part of one would delete the rest.
-pub fn overlay(object: &Value, config: &Value, schema: &SchemaRef) -> Result<Value, String> {
-    let null = || first_null(config).map(|path| format!("{path}: expected a value, got null"));
-    if let Some(message) = type_errors(config, schema.get()).or_else(null) {
-        return Err(format!("failed to convert patch object to typed object: {message}"));
+pub fn overlay(object: &Value, config: &Value, schema: &SchemaRef) -> Result<Value, OverlayError> {
+    if let Some(message) = type_errors(config, schema.get()) {
+        return Err(OverlayError::SchemaMismatch(message));
+    }
+    if let Some(path) = first_null(config) {
+        return Err(OverlayError::Null(path));
     }
 
     let shape = MergeStrategy::Struct(schema.get());
-    let atomic = atomic_paths(config, shape, "").join(", ");
+    let atomic = atomic_paths(config, shape, "");
     if !atomic.is_empty() {
-        return Err(format!(
-            "invalid ApplyConfiguration: may not mutate atomic arrays, maps or structs: {atomic}"
-        ));
+        return Err(OverlayError::Atomic(atomic));
     }
+
     let mut object = object.clone();
     merge(&mut object, config, shape);
     Ok(object)
@@ -72,9 +87,8 @@ mod tests {
         let [tcp, udp] = ["TCP", "UDP"].map(|protocol| json!({"containerPort": 53, "protocol": protocol}));
         let apply = |config| super::overlay(&json!({"ports": [tcp], "args": ["a"]}), &config, &schema);
         assert_eq!(apply(json!({"ports": [udp]})).unwrap()["ports"], json!([tcp, udp]));
-        assert!(
-            apply(json!({"args": ["b"]})).unwrap_err().ends_with("atomic arrays, maps or structs: .args")
-        );
+        let error = apply(json!({"args": ["b"]})).unwrap_err().to_string();
+        assert!(error.ends_with("atomic arrays, maps or structs: .args"));
     }
 
     #[test]
@@ -86,7 +100,7 @@ mod tests {
             (json!({"imag": "a"}), ".imag: field not declared in schema"),
             (json!({"resources": {"limits": null}}), ".resources.limits: expected a value, got null"),
         ] {
-            let error = super::overlay(&json!({}), &config, &schema).unwrap_err();
+            let error = super::overlay(&json!({}), &config, &schema).unwrap_err().to_string();
             assert!(error.ends_with(expected), "{error}");
         }
     }

@@ -28,13 +28,18 @@ pub(super) fn map_to_field_set(
     shape: MergeStrategy<'_>,
     is_tracked: &dyn Fn(&str) -> bool,
 ) -> FieldSet {
-    let child = |(name, value): (&String, &Value)| {
+    let mut children = Vec::with_capacity(map.len());
+    for (name, value) in map.iter().filter(|(name, _)| is_tracked(name)) {
         let mut child = to_field_set(value, shape.field(name));
+
+        // An empty value has no fields that could stand for it, and a map key is the client's own choice.
         let is_empty = value.is_null() || value.as_object().is_some_and(Map::is_empty);
-        child.is_member |= is_empty || !shape.declares(name);
-        (element::field(name), child)
-    };
-    FieldSet::from_children(map.iter().filter(|(name, _)| is_tracked(name)).map(child).collect())
+        if is_empty || !shape.declares(name) {
+            child.is_member = true;
+        }
+        children.push((element::field(name), child));
+    }
+    FieldSet::from_children(children)
 }
 
 /// Returns the fields that a list specifies. Items with a duplicate key cannot be told apart, so their fields
@@ -46,27 +51,30 @@ fn list_to_field_set(value: &Value, shape: MergeStrategy<'_>) -> FieldSet {
             by_key.entry(element).or_default().push(item);
         }
     }
-    let child = |(element, items): (String, Vec<&Value>)| {
+
+    let mut children = Vec::with_capacity(by_key.len());
+    for (element, items) in by_key {
         let mut fields = match items.as_slice() {
             [item] => to_field_set(item, shape.items()),
             _ => FieldSet::default(),
         };
         fields.is_member = true;
-        (element, fields)
-    };
-    FieldSet::from_children(by_key.into_iter().map(child).collect())
+        children.push((element, fields));
+    }
+    FieldSet::from_children(children)
 }
 
 /// Adds to a set the schema-declared ancestors of its fields, so that a manager that releases all fields of a
 /// struct releases the struct too.
 pub(super) fn with_declared_ancestors(fields: &FieldSet, shape: MergeStrategy<'_>) -> FieldSet {
-    let child = |(element, child): (&str, &FieldSet)| {
+    let children = fields.children().map(|(element, child)| {
         let mut extended = with_declared_ancestors(child, shape.child(element));
         let is_declared = element.strip_prefix("f:").is_some_and(|name| shape.declares(name));
         extended.is_member = child.is_member || is_declared;
         (element.to_owned(), extended)
-    };
-    let mut extended = FieldSet::from_children(fields.children().map(child).collect());
+    });
+
+    let mut extended = FieldSet::from_children(children.collect());
     extended.is_member = fields.is_member;
     extended
 }

@@ -66,9 +66,14 @@ pub(super) fn prune(
 impl<'f> VersionedFields<'f> {
     /// An entry of a version that no longer exists counts as one of the request's version.
     fn new(entry: &'f ManagedFieldsEntry, request_version: &'f str, versions: &ApiVersions<'_>) -> Self {
-        let other = Some(entry.api_version.as_str()).filter(|version| *version != request_version);
-        let other = other.and_then(|version| Some((version, versions.scope_in(version)?)));
-        let (version, scope) = other.unwrap_or_else(|| (request_version, versions.scope.clone()));
+        let (version, scope) = if entry.api_version != request_version
+            && let Some(scope) = versions.scope_in(&entry.api_version)
+        {
+            (entry.api_version.as_str(), scope)
+        } else {
+            (request_version, versions.scope.clone())
+        };
+
         let fields = with_declared_ancestors(&entry.fields(), scope.shape());
         Self { version, scope, fields }
     }
@@ -82,9 +87,10 @@ fn managed_by_version<'f>(
     let mut by_version = BTreeMap::<_, VersionedFields<'_>>::new();
     for entry in &managers.0 {
         let owned = VersionedFields::new(entry, request_version, versions);
-        match by_version.get_mut(owned.version) {
-            Some(all) => all.fields.union_with(owned.fields),
-            None => _ = by_version.insert(owned.version, owned),
+        if let Some(all) = by_version.get_mut(owned.version) {
+            all.fields.union_with(owned.fields);
+        } else {
+            by_version.insert(owned.version, owned);
         }
     }
     by_version
@@ -96,10 +102,13 @@ fn without(object: &Value, fields: &FieldSet, shape: MergeStrategy<'_>) -> Value
 
 /// Returns the fields of `whole` that `part` lacks.
 fn missing_fields(whole: &Value, part: &Value, shape: MergeStrategy<'_>) -> FieldSet {
-    let all = |object| with_declared_ancestors(&to_field_set(object, shape), shape);
-    let mut missing = all(whole);
-    missing.subtract(&all(part));
+    let mut missing = all_fields(whole, shape);
+    missing.subtract(&all_fields(part, shape));
     missing
+}
+
+fn all_fields(object: &Value, shape: MergeStrategy<'_>) -> FieldSet {
+    with_declared_ancestors(&to_field_set(object, shape), shape)
 }
 
 /// Returns `part` with the `managed` fields of `whole`.

@@ -34,13 +34,18 @@ pub fn managed_fields_after_scale(parent: &str, scale: &str, versions: &ApiVersi
         owner.time = None;
     }
 
+    // A previous owner keeps its entry if it still owns the Scale's count, and otherwise releases the count.
     let mut managers = FieldManagers::parse(parent);
     managers.0.retain_mut(|entry| {
         let Some(replicas) = owned_replicas(entry, versions) else { return true };
-        let is_still_owner = owners.extract_if(.., |owner| owner.identity() == entry.identity()).count() > 0;
-        is_still_owner || entry.release(&[&replicas])
+        if owners.iter().any(|owner| owner.identity() == entry.identity()) {
+            owners.retain(|owner| owner.identity() != entry.identity());
+            return true;
+        }
+        entry.release(&[&replicas])
     });
 
+    // The remaining owners are new to the count, but may already own other fields of the parent.
     for mut owner in owners {
         let mut fields = FieldSet::from_pointer(&versions.kind.scale.spec);
         let replaced = managers.0.extract_if(.., |entry| entry.identity() == owner.identity());

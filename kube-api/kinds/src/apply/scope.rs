@@ -78,7 +78,9 @@ impl ManagedFieldsScope {
         }
 
         let mut writable = FieldSet::default();
-        self.writable_fields.iter().for_each(|path| writable.union_with(fields.under(path)));
+        for path in self.writable_fields {
+            writable.union_with(fields.under(path));
+        }
         writable
     }
 
@@ -106,8 +108,9 @@ impl ManagedFieldsScope {
         let old = old.as_object();
         let new = new.as_object();
         let shape = self.shape();
-        let is_tracked = |name: &str| name != "metadata" && self.tracks(name);
-        let mut changes = compare_maps(old, new, shape, &is_tracked);
+
+        // `metadata` is compared separately, because it has untracked fields of its own.
+        let mut changes = compare_maps(old, new, shape, &|name| name != "metadata" && self.tracks(name));
         if self.tracks("metadata") {
             let old = metadata(old);
             let new = metadata(new);
@@ -124,9 +127,11 @@ impl ManagedFieldsScope {
     /// Returns the fields that a manager owns by applying `config`.
     pub(super) fn applied_fields(&self, config: &Value) -> FieldSet {
         let Some(map) = config.as_object() else { return FieldSet::default() };
-        let is_tracked = |name: &str| name != "metadata" && self.tracks(name);
-        let mut fields = map_to_field_set(map, self.shape(), &is_tracked);
-        if let (Some(Value::Object(metadata)), true) = (map.get("metadata"), self.tracks("metadata")) {
+
+        let mut fields = map_to_field_set(map, self.shape(), &|name| name != "metadata" && self.tracks(name));
+        if self.tracks("metadata")
+            && let Some(Value::Object(metadata)) = map.get("metadata")
+        {
             let shape = self.shape().field("metadata");
             fields.union_with(under_metadata(map_to_field_set(metadata, shape, &tracks_metadata)));
         }

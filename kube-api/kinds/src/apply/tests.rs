@@ -61,7 +61,7 @@ impl ApplyFixture {
         self.managed_fields = match &self.live {
             None => managed_fields_after_create(FieldManagers::default(), &new, &self.kind, &writer),
             Some(old) => {
-                managed_fields_after_update(&self.managed_fields, (old, &new), &self.versions(), &writer)
+                managed_fields_after_update(&self.managed_fields, old, &new, &self.versions(), &writer)
             }
         };
         self.live = Some(new);

@@ -49,7 +49,8 @@ fn late_metadata_defaults(kind: &Kind, new: &Value) -> Option<Value> {
 /// tracking, or a client cleared them.
 pub fn managed_fields_after_update(
     managers: &str,
-    (old, new): (&Value, &Value),
+    old: &Value,
+    new: &Value,
     versions: &ApiVersions<'_>,
     manager: &FieldManager<'_>,
 ) -> String {
@@ -57,6 +58,7 @@ pub fn managed_fields_after_update(
         return String::new();
     }
 
+    // The entries of a custom resource may have to follow a changed schema even if the object is unchanged.
     let changes = versions.scope.changes(old, new);
     if changes.is_empty() && versions.kind.rules.crd_versions().is_none() {
         return managers.to_owned();

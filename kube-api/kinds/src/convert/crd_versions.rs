@@ -1,4 +1,5 @@
-//! The versions of a CRD, served or not. Field managers outlive the serving of their version.
+//! The versions of a CRD, including those that are not served, because `managedFields` entries may still refer
+//! to them.
 
 use std::collections::BTreeMap;
 

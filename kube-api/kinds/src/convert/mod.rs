@@ -122,7 +122,10 @@ pub async fn convert_stored(kind: &Kind, mut objects: Vec<Value>, lookup: &dyn L
     if let Some(converter) = kind.converter() {
         return convert_all(&*converter, objects, &kind.api_version(), lookup).await;
     }
-    objects.iter_mut().for_each(|object| kind.from_storage(object));
+
+    for object in &mut objects {
+        kind.from_storage(object);
+    }
     Ok(objects)
 }
 

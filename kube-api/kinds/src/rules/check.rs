@@ -23,8 +23,10 @@ pub(super) fn check(
     warn: &dyn Fn(String),
 ) -> Vec<FieldError> {
     let mut evaluator = CelRuleEvaluator { budget: RUNTIME_COST_BUDGET, errors: Vec::new(), warn };
+    let root = CorrelatedValue { new, old, is_unchanged: false };
+
     // `Err` only means that evaluation stopped early. An exhausted budget is already recorded in `errors`.
-    let _ = evaluator.evaluate_node(node, "", (new, old), false);
+    let _ = evaluator.evaluate_node(node, "", root);
     evaluator.errors
 }
 
@@ -40,51 +42,59 @@ struct CelRuleEvaluator<'w> {
 }
 
 /// A new value and its correlated old value, if any.
-type NewAndOldValue<'v> = (&'v Value, Option<&'v Value>);
-
-fn error(kind: FieldErrorKind, path: &str, value: Option<Value>, detail: impl Into<String>) -> FieldError {
-    let path = if path.is_empty() { "<nil>" } else { path }.to_owned();
-    FieldError { kind, path, value, detail: detail.into() }
-}
-
-fn child_path(path: &str, name: &str) -> String {
-    if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") }
+#[derive(Clone, Copy)]
+struct CorrelatedValue<'v> {
+    new: &'v Value,
+    old: Option<&'v Value>,
+    /// Whether the value, or else its nearest ancestor with a correlated old value, did not change. This
+    /// enables ratcheting.
+    is_unchanged: bool,
 }
 
 impl CelRuleEvaluator<'_> {
-    /// Evaluates the rules at and below `node`. `unchanged` is true if the nearest ancestor with a
-    /// correlated old value did not change, which enables ratcheting.
+    /// Evaluates the rules at and below `node`. `value` arrives with the `is_unchanged` of its parent.
     fn evaluate_node(
         &mut self,
         node: &CelRuleNode,
         path: &str,
-        (new, old): NewAndOldValue<'_>,
-        unchanged: bool,
+        mut value: CorrelatedValue<'_>,
     ) -> Result<(), EvaluationLimitReached> {
-        if new.is_null() {
+        if value.new.is_null() {
             return Ok(());
         }
-        let old = old.filter(|old| !old.is_null());
-        let unchanged = old.map_or(unchanged, |old| old == new);
-        if let Some(variables) = &node.scope {
-            self.evaluate_rules(node, variables, path, (new, old), unchanged)?;
+
+        value.old = value.old.filter(|old| !old.is_null());
+        if let Some(old) = value.old {
+            value.is_unchanged = old == value.new;
         }
-        if let (Some(items), Some(list)) = (&node.items, new.as_array()) {
-            let old_items = node.list_map_keys.as_ref().map(|keys| (keys, index_by_key(old, keys)));
-            for (at, item) in list.iter().enumerate() {
-                let before = old_items
-                    .as_ref()
-                    .and_then(|(keys, old_items)| old_items.get(&map_item_key(item, keys)).copied());
-                self.evaluate_node(items, &format!("{path}[{at}]"), (item, before), unchanged)?;
+        if let Some(environments) = &node.scope {
+            self.evaluate_rules(node, environments, path, value)?;
+        }
+
+        if let Some(items) = &node.items
+            && let Some(list) = value.new.as_array()
+        {
+            // Only the items of a `map` list can be correlated with old ones.
+            let old_items = node.list_map_keys.as_deref().map(|keys| ItemsByKey::new(value.old, keys));
+            for (index, new) in list.iter().enumerate() {
+                let old = old_items.as_ref().and_then(|old_items| old_items.find(new));
+                self.evaluate_node(
+                    items,
+                    &format!("{path}[{index}]"),
+                    CorrelatedValue { new, old, ..value },
+                )?;
             }
         }
-        for (name, value) in new.as_object().into_iter().flatten() {
-            let before = old.and_then(|old| old.get(name));
+
+        let Some(fields) = value.new.as_object() else { return Ok(()) };
+        for (name, new) in fields {
+            let old = value.old.and_then(|old| old.get(name));
+            let field = CorrelatedValue { new, old, ..value };
             if let Some(additional) = &node.additional {
-                self.evaluate_node(additional, &format!("{path}[{name}]"), (value, before), unchanged)?;
+                self.evaluate_node(additional, &format!("{path}[{name}]"), field)?;
             }
             if let Some(property) = node.properties.get(name) {
-                self.evaluate_node(property, &child_path(path, name), (value, before), unchanged)?;
+                self.evaluate_node(property, &child_path(path, name), field)?;
             }
         }
         Ok(())
@@ -93,14 +103,14 @@ impl CelRuleEvaluator<'_> {
     fn evaluate_rules(
         &mut self,
         node: &CelRuleNode,
-        variables: &CelRuleEnvironments,
+        environments: &CelRuleEnvironments,
         path: &str,
-        (new, old): NewAndOldValue<'_>,
-        unchanged: bool,
+        value: CorrelatedValue<'_>,
     ) -> Result<(), EvaluationLimitReached> {
-        let of = &variables.self_type;
-        let before = old.map(|old| Cel::typed(old, &variables.self_type));
-        let optional = Cel::Optional(before.clone().map(Into::into));
+        let self_type = &environments.self_type;
+        let old = value.old.map(|old| Cel::typed(old, self_type));
+        let optional_old = Cel::Optional(old.clone().map(Into::into));
+
         for rule in &node.rules {
             if rule.is_transition && old.is_none() && !rule.optional_old_self {
                 continue;
@@ -108,35 +118,38 @@ impl CelRuleEvaluator<'_> {
             if self.errors.len() >= MAX_ERRORS {
                 return Err(EvaluationLimitReached);
             }
+
             let old_self =
-                if rule.optional_old_self { optional.clone() } else { before.clone().unwrap_or(Cel::Null) };
-            let environment = variables.environment(rule.optional_old_self);
-            let mut scope = Scope::new(environment, vec![Cel::typed(new, of), old_self]);
+                if rule.optional_old_self { optional_old.clone() } else { old.clone().unwrap_or(Cel::Null) };
+            let environment = environments.environment(rule.optional_old_self);
+            let mut scope = Scope::new(environment, vec![Cel::typed(value.new, self_type), old_self]);
             let result = scope.evaluate(&rule.program, &mut self.budget);
-            let failed = |detail: String| {
-                error(FieldErrorKind::Invalid, path, Some(node.schema_type.as_str().into()), detail)
-            };
+
             match result {
                 Ok(Cel::Bool(true)) => {}
                 Ok(_) => {
                     let detail = self.message(rule, &mut scope);
-                    let violation = rule_violation(node, rule, path, new, detail);
-                    if unchanged && !rule.is_transition {
+                    let violation = rule_violation(node, rule, path, value.new, detail);
+                    if value.is_unchanged && !rule.is_transition {
                         (self.warn)(violation.to_string());
                     } else {
                         self.errors.push(violation);
                     }
                 }
                 Err(Failure::CostLimitExceeded) => {
-                    self.errors.push(failed(cost_exceeded_message(rule, self.budget)));
+                    self.errors.push(evaluation_error(node, path, cost_exceeded_message(rule, self.budget)));
                     return Err(EvaluationLimitReached);
                 }
-                Err(failure) => self.errors.push(failed(evaluation_error_message(rule, &failure))),
+                Err(failure) => {
+                    self.errors.push(evaluation_error(node, path, evaluation_error_message(rule, &failure)));
+                }
             }
         }
         Ok(())
     }
 
+    /// Returns the message of a violated rule: the result of its `messageExpression` if that is usable, or else
+    /// its `message`, or else its expression.
     fn message(&mut self, rule: &CelValidationRule, scope: &mut Scope<'_>) -> String {
         if let Some(program) = &rule.message_program
             && let Ok(Cel::Text(message)) = scope.evaluate(program, &mut self.budget)
@@ -146,6 +159,7 @@ impl CelRuleEvaluator<'_> {
                 return message.to_owned();
             }
         }
+
         if rule.message.is_empty() {
             format!("failed rule: {}", rule.expression)
         } else {
@@ -154,8 +168,22 @@ impl CelRuleEvaluator<'_> {
     }
 }
 
-fn cost_exceeded_message(rule: &CelValidationRule, left: u64) -> String {
-    if left == 0 {
+fn error(kind: FieldErrorKind, path: &str, value: Option<Value>, detail: impl Into<String>) -> FieldError {
+    let path = if path.is_empty() { "<nil>" } else { path };
+    FieldError { kind, path: path.to_owned(), value, detail: detail.into() }
+}
+
+fn child_path(path: &str, name: &str) -> String {
+    if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") }
+}
+
+/// Returns the error for a rule that could not be evaluated. It shows the schema's type in place of the value.
+fn evaluation_error(node: &CelRuleNode, path: &str, detail: String) -> FieldError {
+    error(FieldErrorKind::Invalid, path, Some(node.schema_type.as_str().into()), detail)
+}
+
+fn cost_exceeded_message(rule: &CelValidationRule, remaining_budget: u64) -> String {
+    if remaining_budget == 0 {
         return "validation failed due to running out of cost budget, no further validation rules will be run"
             .to_owned();
     }
@@ -182,7 +210,11 @@ fn rule_violation(
     detail: String,
 ) -> FieldError {
     let path = if rule.field_path.is_empty() { path.to_owned() } else { child_path(path, &rule.field_path) };
-    let value = (!matches!(node.schema_type.as_str(), "object" | "array")).then(|| new.clone());
+    let value = match node.schema_type.as_str() {
+        "object" | "array" => None,
+        _ => Some(new.clone()),
+    };
+
     match rule.reason.as_str() {
         "FieldValueForbidden" => error(FieldErrorKind::Forbidden, &path, None, detail),
         "FieldValueRequired" => error(FieldErrorKind::Required, &path, None, detail),
@@ -191,17 +223,30 @@ fn rule_violation(
     }
 }
 
+/// The items of a `map` list, indexed to avoid a linear search per item. For duplicate keys, the first item wins.
+struct ItemsByKey<'k, 'v> {
+    keys: &'k [String],
+    items: HashMap<String, &'v Value>,
+}
+
+impl<'k, 'v> ItemsByKey<'k, 'v> {
+    fn new(list: Option<&'v Value>, keys: &'k [String]) -> Self {
+        let mut items = HashMap::new();
+        if let Some(Value::Array(list)) = list {
+            for item in list {
+                items.entry(map_item_key(item, keys)).or_insert(item);
+            }
+        }
+        Self { keys, items }
+    }
+
+    /// Returns the item that has the same keys as `item`.
+    fn find(&self, item: &Value) -> Option<&'v Value> {
+        self.items.get(&map_item_key(item, self.keys)).copied()
+    }
+}
+
 /// Returns the merge key of a `map` list item, as a string.
 fn map_item_key(item: &Value, keys: &[String]) -> String {
     keys.iter().map(|key| item.get(key).map_or_else(String::new, Value::to_string) + ",").collect()
-}
-
-/// Indexes the old list items by merge key, to avoid a linear search per item. For duplicate keys, the first
-/// item wins.
-fn index_by_key<'o>(old: Option<&'o Value>, keys: &[String]) -> HashMap<String, &'o Value> {
-    let mut old_items = HashMap::new();
-    for item in old.and_then(Value::as_array).into_iter().flatten() {
-        old_items.entry(map_item_key(item, keys)).or_insert(item);
-    }
-    old_items
 }

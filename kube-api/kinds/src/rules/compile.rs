@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kube_api_cel::Type;
 use kube_api_schema::field::FieldError;
-use kube_api_schema::object::text;
+use kube_api_schema::object::{list, text};
 use serde_json::Value;
 
 use super::cost::{TotalCelRuleCost, max_children};
@@ -29,7 +29,8 @@ pub(crate) fn compile(
         uncorrelatable_list: None,
         depth: 0,
     };
-    let node = compiler.compile_node(schema, true, &location);
+    let node = compiler.compile_node(schema, &location);
+
     let mut errors = compiler.errors;
     errors.extend(compiler.total.into_errors(path));
     (node.map(CelValidationRules), errors)
@@ -52,11 +53,12 @@ struct SchemaLocation {
 }
 
 impl SchemaLocation {
-    fn child(&self, schema: &Value, path: String) -> Self {
-        let max_cardinality = self
-            .max_cardinality
-            .zip(max_children(schema))
-            .map(|(max_cardinality, factor)| max_cardinality.saturating_mul(factor));
+    /// Returns the location at `path` of a subschema of `parent`, which is the schema at this location.
+    fn child(&self, parent: &Value, path: String) -> Self {
+        let max_cardinality = match (self.max_cardinality, max_children(parent)) {
+            (Some(parents), Some(children)) => Some(parents.saturating_mul(children)),
+            _ => None,
+        };
         Self {
             path,
             max_cardinality,
@@ -67,118 +69,134 @@ impl SchemaLocation {
 }
 
 impl CelRuleCompiler {
-    fn compile_node(
-        &mut self,
-        schema: &Value,
-        resource: bool,
-        location: &SchemaLocation,
-    ) -> Option<CelRuleNode> {
+    /// Compiles the rules at and below a schema. Returns `None` if there are none, so that validation skips
+    /// that part of an object.
+    fn compile_node(&mut self, schema: &Value, location: &SchemaLocation) -> Option<CelRuleNode> {
         if location.depth > MAX_DEPTH {
             return None;
         }
-        let resource = resource || schema.get("x-kubernetes-embedded-resource").is_some_and(|is| *is == true);
-        let (scope, rules) = self.compile_rules(schema, resource, location);
-        let keys = (text(schema, "/x-kubernetes-list-type") == "map").then(|| {
-            let keys = schema.get("x-kubernetes-list-map-keys").and_then(Value::as_array);
-            keys.into_iter().flatten().filter_map(|key| Some(key.as_str()?.to_owned())).collect()
-        });
+
         let path = &location.path;
-        let items = schema.get("items").filter(|items| items.is_object()).and_then(|items| {
-            let mut child_location = location.child(schema, format!("{path}.items"));
-            if keys.is_none() {
-                child_location.uncorrelatable_list = Some(path.clone());
+        let (scope, rules) = self.compile_rules(schema, location);
+        let list_map_keys = list_map_keys(schema);
+
+        let mut items = None;
+        if let Some(item_schema @ Value::Object(_)) = schema.get("items") {
+            let mut item_location = location.child(schema, format!("{path}.items"));
+            if list_map_keys.is_none() {
+                item_location.uncorrelatable_list = Some(path.clone());
             }
-            self.compile_node(items, false, &child_location)
-        });
-        let additional = schema.get("additionalProperties").filter(|of| of.is_object());
-        let additional = additional.and_then(|of| {
-            self.compile_node(of, false, &location.child(schema, format!("{path}.additionalProperties")))
-        });
-        let mut properties = BTreeMap::new();
-        for (name, property) in schema.get("properties").and_then(Value::as_object).into_iter().flatten() {
-            let child_location = location.child(schema, format!("{path}.properties[{name}]"));
-            properties
-                .extend(self.compile_node(property, false, &child_location).map(|node| (name.clone(), node)));
+            items = self.compile_node(item_schema, &item_location).map(Box::new);
         }
+
+        let mut additional = None;
+        if let Some(value_schema @ Value::Object(_)) = schema.get("additionalProperties") {
+            let value_location = location.child(schema, format!("{path}.additionalProperties"));
+            additional = self.compile_node(value_schema, &value_location).map(Box::new);
+        }
+
+        let mut properties = BTreeMap::new();
+        if let Some(Value::Object(declared)) = schema.get("properties") {
+            for (name, property) in declared {
+                let property_location = location.child(schema, format!("{path}.properties[{name}]"));
+                if let Some(node) = self.compile_node(property, &property_location) {
+                    properties.insert(name.clone(), node);
+                }
+            }
+        }
+
         if rules.is_empty() && items.is_none() && additional.is_none() && properties.is_empty() {
             return None;
         }
-        let kind = text(schema, "/type").to_owned();
-        let items = items.map(Box::new);
-        let additional = additional.map(Box::new);
-        Some(CelRuleNode {
-            schema_type: kind,
-            rules,
-            scope,
-            items,
-            list_map_keys: keys,
-            properties,
-            additional,
-        })
+        let schema_type = text(schema, "/type").to_owned();
+        Some(CelRuleNode { schema_type, rules, scope, items, list_map_keys, properties, additional })
     }
 
-    /// Compiles the rules declared directly on a schema, and returns them with their variables.
+    /// Compiles the rules declared directly on a schema, and returns them with their environments.
     fn compile_rules(
         &mut self,
         schema: &Value,
-        resource: bool,
         location: &SchemaLocation,
     ) -> (Option<CelRuleEnvironments>, Vec<CelValidationRule>) {
         let path = &location.path;
-        let own = |schema: &Value, path: &str| -> Vec<(String, Value)> {
-            let list =
-                schema.get(VALIDATIONS_KEY).and_then(Value::as_array).into_iter().flatten().enumerate();
-            list.map(|(at, rule)| (format!("{path}.{VALIDATIONS_KEY}[{at}]"), rule.clone())).collect()
-        };
-        let mut all = own(schema, path);
-        let within = schema.get("allOf").and_then(Value::as_array).into_iter().flatten().enumerate();
-        all.extend(within.flat_map(|(at, schema)| own(schema, &format!("{path}.allOf[{at}]"))));
-        if all.is_empty() {
+        let mut declared = declared_rules(schema, path);
+        for (index, subschema) in list(schema, "/allOf").iter().enumerate() {
+            declared.extend(declared_rules(subschema, &format!("{path}.allOf[{index}]")));
+        }
+        if declared.is_empty() {
             return (None, Vec::new());
         }
-        let Some(of) = Type::of_schema(schema, resource) else {
+
+        let is_resource = location.depth == 0 || schema["x-kubernetes-embedded-resource"] == true;
+        let Some(self_type) = Type::of_schema(schema, is_resource) else {
             let detail = "internal error: failed to retrieve type information for x-kubernetes-validations";
             self.errors.push(FieldError::forbidden(format!("{path}.{VALIDATIONS_KEY}"), detail));
             return (None, Vec::new());
         };
-        let variables = CelRuleEnvironments::new(of, self.origin);
+        let environments = CelRuleEnvironments::new(self_type, self.origin);
         let max_cardinality =
-            location.max_cardinality.unwrap_or_else(|| Type::max_cardinality(schema, resource));
+            location.max_cardinality.unwrap_or_else(|| Type::max_cardinality(schema, is_resource));
+
         let mut rules = Vec::new();
-        for (at, rule) in all {
-            match CelValidationRule::new(&rule, schema, &variables, &at) {
+        for (rule_path, rule) in declared {
+            match CelValidationRule::new(rule, schema, &environments, &rule_path) {
                 Ok(rule) => {
+                    // A stored rule may have been accepted under a lower estimate, and must keep working.
                     if self.origin == RuleOrigin::New {
-                        self.check_cost(&rule, &at, max_cardinality);
+                        self.check_cost(&rule, &rule_path, max_cardinality);
                     }
-                    self.check_correlation(&rule, &at, location);
+                    self.check_correlation(&rule, &rule_path, location);
                     rules.push(rule);
                 }
                 Err(errors) => self.errors.extend(errors),
             }
         }
-        (Some(variables), rules)
+        (Some(environments), rules)
     }
 
-    fn check_cost(&mut self, rule: &CelValidationRule, at: &str, max_cardinality: u64) {
+    fn check_cost(&mut self, rule: &CelValidationRule, path: &str, max_cardinality: u64) {
         let cost = rule.program.estimated_max_cost().saturating_mul(max_cardinality);
-        self.errors.extend(self.total.add("estimated rule cost", format!("{at}.rule"), cost));
+        self.add_cost("estimated rule cost", format!("{path}.rule"), cost);
+
         if let Some(message) = &rule.message_program {
-            let path = format!("{at}.messageExpression");
-            self.errors.extend(self.total.add(
-                "estimated messageExpression cost",
-                path,
-                message.estimated_max_cost(),
-            ));
+            let cost = message.estimated_max_cost();
+            self.add_cost("estimated messageExpression cost", format!("{path}.messageExpression"), cost);
         }
     }
 
-    fn check_correlation(&mut self, rule: &CelValidationRule, at: &str, location: &SchemaLocation) {
-        if let (true, Some(uncorrelatable_list)) = (rule.is_transition, &location.uncorrelatable_list) {
+    fn add_cost(&mut self, description: &str, path: String, cost: u64) {
+        if let Some(error) = self.total.add(description, path, cost) {
+            self.errors.push(error);
+        }
+    }
+
+    fn check_correlation(&mut self, rule: &CelValidationRule, path: &str, location: &SchemaLocation) {
+        if rule.is_transition
+            && let Some(uncorrelatable_list) = &location.uncorrelatable_list
+        {
             let detail = format!(
                 "oldSelf cannot be used on the uncorrelatable portion of the schema within {uncorrelatable_list}"
             );
-            self.errors.push(FieldError::invalid(format!("{at}.rule"), rule.expression.as_str(), detail));
+            self.errors.push(FieldError::invalid(format!("{path}.rule"), rule.expression.as_str(), detail));
         }
     }
+}
+
+/// Returns the entries of a schema's `x-kubernetes-validations`, each with its field path.
+fn declared_rules<'s>(schema: &'s Value, path: &str) -> Vec<(String, &'s Value)> {
+    let Some(Value::Array(rules)) = schema.get(VALIDATIONS_KEY) else { return Vec::new() };
+    rules
+        .iter()
+        .enumerate()
+        .map(|(index, rule)| (format!("{path}.{VALIDATIONS_KEY}[{index}]"), rule))
+        .collect()
+}
+
+/// Returns the keys of a `map` list, or `None` for any other schema.
+fn list_map_keys(schema: &Value) -> Option<Vec<String>> {
+    if text(schema, "/x-kubernetes-list-type") != "map" {
+        return None;
+    }
+    let keys = list(schema, "/x-kubernetes-list-map-keys");
+    Some(keys.iter().filter_map(Value::as_str).map(str::to_owned).collect())
 }

@@ -26,9 +26,10 @@ use rule::CelValidationRule;
 /// Whether a schema is being written, or has been accepted before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RuleOrigin {
-    /// The rules get upstream's verdict.
+    /// The schema is being written, and its rules are validated as strictly as upstream does.
     New,
-    /// Earlier releases accepted more, and estimated lower costs.
+    /// The schema is stored. Its rules are compiled leniently, because earlier releases accepted more rules and
+    /// estimated lower costs.
     Stored,
 }
 

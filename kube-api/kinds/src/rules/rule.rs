@@ -8,6 +8,13 @@ use serde_json::Value;
 use super::path::field_path;
 use super::{CelRuleEnvironments, RuleOrigin};
 
+/// The fields of upstream's `ValidationRule`, in the order in which error messages show them.
+const FIELDS: [&str; 6] = ["rule", "message", "messageExpression", "reason", "fieldPath", "optionalOldSelf"];
+/// The supported values of a rule's `reason`.
+const REASONS: [&str; 4] =
+    ["FieldValueDuplicate", "FieldValueForbidden", "FieldValueInvalid", "FieldValueRequired"];
+const LINE_BREAKS: [char; 2] = ['\n', '\r'];
+
 /// A compiled entry of `x-kubernetes-validations`.
 #[derive(Debug)]
 pub(super) struct CelValidationRule {
@@ -24,63 +31,44 @@ pub(super) struct CelValidationRule {
     pub(super) field_path: String,
 }
 
-const FIELDS: [&str; 6] = ["rule", "message", "messageExpression", "reason", "fieldPath", "optionalOldSelf"];
-const REASONS: [&str; 4] =
-    ["FieldValueDuplicate", "FieldValueForbidden", "FieldValueInvalid", "FieldValueRequired"];
-
-impl CelRuleEnvironments {
-    pub(super) fn new(of: Type, origin: RuleOrigin) -> Self {
-        let plain = Environment::new().with("self", of.clone());
-        let plain = if origin == RuleOrigin::New { plain } else { plain.lenient() };
-        let optional = plain.clone().with("oldSelf", Type::optional(of.clone()));
-        Self { plain: plain.with("oldSelf", of.clone()), optional, self_type: of, origin }
-    }
-
-    pub(super) fn environment(&self, optional: bool) -> &Environment {
-        if optional { &self.optional } else { &self.plain }
-    }
-}
-
 impl CelValidationRule {
-    /// Compiles a rule of `schema`. `at` is the rule's field path, for errors.
+    /// Compiles a rule of `schema`. `path` is the rule's field path, for errors.
     pub(super) fn new(
         rule: &Value,
         schema: &Value,
-        variables: &CelRuleEnvironments,
-        at: &str,
+        environments: &CelRuleEnvironments,
+        path: &str,
     ) -> Result<Self, Vec<FieldError>> {
-        let errors = validate_rule_fields(rule, schema, at);
+        let errors = validate_rule_fields(rule, schema, path);
         if !errors.is_empty() {
             return Err(errors);
         }
-        let invalid = |field: &str, detail: String| {
-            vec![invalid_struct(format!("{at}.{field}"), &FIELDS, rule, &detail)]
-        };
-        let optional = rule.get("optionalOldSelf").is_some_and(|optional| *optional == true);
-        let environment = variables.environment(optional);
+
+        let optional_old_self = rule["optionalOldSelf"] == true;
+        let environment = environments.environment(optional_old_self);
         let expression = text(rule, "/rule");
-        let program = environment.compile(expression).map_err(|error| invalid("rule", error.detail()))?;
-        if variables.origin == RuleOrigin::New && !program.result().is_bool() {
-            return Err(invalid("rule", "cel expression must evaluate to a bool".to_owned()));
+        let program =
+            environment.compile(expression).map_err(|error| invalid(rule, path, "rule", &error.detail()))?;
+        if environments.origin == RuleOrigin::New && !program.result().is_bool() {
+            return Err(invalid(rule, path, "rule", "cel expression must evaluate to a bool"));
         }
+
         let is_transition = program.used_variables("oldSelf");
         if !is_transition && rule.get("optionalOldSelf").is_some() {
             let detail = "may not be set if oldSelf is not used in rule";
-            return Err(vec![FieldError::invalid(format!("{at}.optionalOldSelf"), optional, detail)]);
+            return Err(vec![FieldError::invalid(
+                format!("{path}.optionalOldSelf"),
+                optional_old_self,
+                detail,
+            )]);
         }
-        let message = text(rule, "/messageExpression");
-        let message_program = match message {
-            "" => None,
-            message => Some(
-                compile_message_expression(environment, message, variables.origin)
-                    .map_err(|e| invalid("messageExpression", e))?,
-            ),
-        };
+
+        let message_program = compile_message_expression(rule, path, environment, environments.origin)?;
         Ok(Self {
             expression: expression.trim().to_owned(),
             program,
             is_transition,
-            optional_old_self: optional,
+            optional_old_self,
             message: text(rule, "/message").trim().to_owned(),
             message_program,
             reason: text(rule, "/reason").to_owned(),
@@ -94,44 +82,80 @@ impl CelValidationRule {
     }
 }
 
-fn compile_message_expression(
-    environment: &Environment,
-    text: &str,
-    origin: RuleOrigin,
-) -> Result<Program, String> {
-    let program = environment.compile(text);
-    let program = program
-        .map_err(|error| format!("messageExpression {}", error.detail().trim_start_matches("program ")))?;
-    if program.result().is_text() || origin == RuleOrigin::Stored {
-        Ok(program)
-    } else {
-        Err("messageExpression must evaluate to a string".to_owned())
+impl CelRuleEnvironments {
+    pub(super) fn new(self_type: Type, origin: RuleOrigin) -> Self {
+        let mut base = Environment::new().with("self", self_type.clone());
+        if origin == RuleOrigin::Stored {
+            base = base.lenient();
+        }
+
+        let optional = base.clone().with("oldSelf", Type::optional(self_type.clone()));
+        let plain = base.with("oldSelf", self_type.clone());
+        Self { origin, self_type, plain, optional }
+    }
+
+    pub(super) fn environment(&self, optional_old_self: bool) -> &Environment {
+        if optional_old_self { &self.optional } else { &self.plain }
     }
 }
 
+/// Compiles a rule's `messageExpression`, if it has one.
+fn compile_message_expression(
+    rule: &Value,
+    path: &str,
+    environment: &Environment,
+    origin: RuleOrigin,
+) -> Result<Option<Program>, Vec<FieldError>> {
+    let expression = text(rule, "/messageExpression");
+    if expression.is_empty() {
+        return Ok(None);
+    }
+
+    let program = environment.compile(expression).map_err(|error| {
+        let detail = format!("messageExpression {}", error.detail().trim_start_matches("program "));
+        invalid(rule, path, "messageExpression", &detail)
+    })?;
+    if origin == RuleOrigin::New && !program.result().is_text() {
+        return Err(invalid(rule, path, "messageExpression", "messageExpression must evaluate to a string"));
+    }
+    Ok(Some(program))
+}
+
+/// Returns the error for an invalid expression in `field`. It shows the whole rule as the value.
+fn invalid(rule: &Value, path: &str, field: &str, detail: &str) -> Vec<FieldError> {
+    vec![invalid_struct(format!("{path}.{field}"), &FIELDS, rule, detail)]
+}
+
 /// Validates a rule's fields without compiling its expressions.
-fn validate_rule_fields(rule: &Value, schema: &Value, at: &str) -> Vec<FieldError> {
+fn validate_rule_fields(rule: &Value, schema: &Value, path: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
+
     let expression = text(rule, "/rule").trim();
     let message = text(rule, "/message");
-    let has_line_breaks = |text: &str| text.contains(['\n', '\r']);
     if expression.is_empty() {
-        errors.push(FieldError::required(format!("{at}.rule"), "rule is not specified"));
+        errors.push(FieldError::required(format!("{path}.rule"), "rule is not specified"));
     } else if !message.is_empty() && message.trim().is_empty() {
-        errors.push(FieldError::invalid(format!("{at}.message"), message, "must be non-empty if specified"));
-    } else if has_line_breaks(message.trim()) {
-        errors.push(FieldError::invalid(format!("{at}.message"), message, "must not contain line breaks"));
-    } else if has_line_breaks(expression) && message.is_empty() {
+        errors.push(FieldError::invalid(
+            format!("{path}.message"),
+            message,
+            "must be non-empty if specified",
+        ));
+    } else if message.trim().contains(LINE_BREAKS) {
+        errors.push(FieldError::invalid(format!("{path}.message"), message, "must not contain line breaks"));
+    } else if expression.contains(LINE_BREAKS) && message.is_empty() {
         let detail = "message must be specified if rule contains line breaks";
-        errors.push(FieldError::required(format!("{at}.message"), detail));
+        errors.push(FieldError::required(format!("{path}.message"), detail));
     }
-    let reason = text(rule, "/reason");
-    if rule["reason"].is_string() && !REASONS.contains(&reason) {
-        errors.push(FieldError::not_supported(format!("{at}.reason"), reason, &REASONS));
+
+    if let Some(reason) = rule["reason"].as_str()
+        && !REASONS.contains(&reason)
+    {
+        errors.push(FieldError::not_supported(format!("{path}.reason"), reason, &REASONS));
     }
+
     let field = text(rule, "/fieldPath");
     if !field.is_empty() && field_path(field, schema).is_none() {
-        errors.push(FieldError::invalid(format!("{at}.fieldPath"), field, "must be a valid path"));
+        errors.push(FieldError::invalid(format!("{path}.fieldPath"), field, "must be a valid path"));
     }
     errors
 }

@@ -2,9 +2,9 @@
 
 use std::cmp::Reverse;
 
+use kube_api_schema::object::text;
 use serde_json::Value;
 
-use crate::columns::cell_format::text;
 use crate::columns::storage_class::{MARK, is_default};
 use crate::kinds::Kind;
 
@@ -13,15 +13,20 @@ use crate::kinds::Kind;
 pub struct EffectiveDefaultClass(String);
 
 impl EffectiveDefaultClass {
-    /// Finds it in a list. Returns `None` at once if the kind's table marks no effective default.
+    /// Finds the effective default in a list. Returns `None`, without reading the list, if the kind's table
+    /// marks no effective default.
     pub fn among(kind: &Kind, objects: impl Iterator<Item = Value>) -> Option<Self> {
-        let defaults = kind.printer.marks_effective_default.then_some(objects)?.filter(is_default);
-        let order = |class: Value| {
-            let [created, name] =
-                ["/metadata/creationTimestamp", "/metadata/name"].map(|at| text(&class, at).to_owned());
+        if !kind.printer.marks_effective_default {
+            return None;
+        }
+
+        let sort_keys = objects.filter(is_default).map(|class| {
+            let created = text(&class, "/metadata/creationTimestamp").to_owned();
+            let name = text(&class, "/metadata/name").to_owned();
             (Reverse(created), name)
-        };
-        defaults.map(order).min().map(|(_, name)| Self(name))
+        });
+        let (_, name) = sort_keys.min()?;
+        Some(Self(name))
     }
 
     /// Removes the mark from the table row of any other class.

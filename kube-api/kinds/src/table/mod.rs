@@ -8,6 +8,5 @@ mod output;
 mod tests;
 
 pub use crate::columns::{Column, Printer, human_duration, since};
-pub use output::{IncludeObject, partial_list, partial_object, table};
-
-pub use {default_class::EffectiveDefaultClass, output::row};
+pub use default_class::EffectiveDefaultClass;
+pub use output::{IncludeObject, partial_list, partial_object, row, table};

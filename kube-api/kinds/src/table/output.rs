@@ -51,24 +51,38 @@ pub fn table<'v>(
         "rows": rows,
     });
     if headings {
-        value["columnDefinitions"] = columns(kind);
+        value["columnDefinitions"] = kind.printer.columns().iter().map(column_definition).collect();
     }
     value
 }
 
-fn columns(kind: &Kind) -> Value {
-    let column = |c: &super::Column| json!({"name": c.name, "type": c.ty, "format": c.format, "description": c.description, "priority": c.priority});
-    kind.printer.columns().iter().map(column).collect()
+fn column_definition(column: &super::Column) -> Value {
+    json!({
+        "name": column.name,
+        "type": column.ty,
+        "format": column.format,
+        "description": column.description,
+        "priority": column.priority,
+    })
 }
 
 /// Builds the table row of one object.
 pub fn row(kind: &Kind, object: &Value, include: IncludeObject, now: Timestamp) -> Value {
+    // The columns of a built-in kind are defined only for its storage version.
+    let cells = if kind.printer.uses_storage_version && !kind.is_storage_version() {
+        let mut stored = object.clone();
+        kind.to_storage(&mut stored);
+        kind.printer.cells(&stored, now)
+    } else {
+        kind.printer.cells(object, now)
+    };
+
     let mut row = Map::new();
-    let mut stored =
-        (kind.printer.uses_storage_version && !kind.is_storage_version()).then(|| object.clone());
-    stored.iter_mut().for_each(|stored| kind.to_storage(stored));
-    row.insert("cells".to_owned(), kind.printer.cells(stored.as_ref().unwrap_or(object), now).into());
-    row.extend((kind.printer.conditions)(object).map(|conditions| ("conditions".to_owned(), conditions)));
+    row.insert("cells".to_owned(), cells.into());
+    if let Some(conditions) = (kind.printer.conditions)(object) {
+        row.insert("conditions".to_owned(), conditions);
+    }
+
     let included = match include {
         IncludeObject::None => Value::Null,
         IncludeObject::Metadata => partial_object(object),

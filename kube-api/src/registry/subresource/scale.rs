@@ -104,7 +104,7 @@ impl ScaleWrite<'_> {
             Some(managers) => managers,
             None => {
                 let manager = self.manager(ManagedFieldsOperation::Update);
-                apply::managed_fields_after_update(&managers, (&current, &desired), &versions, &manager)
+                apply::managed_fields_after_update(&managers, &current, &desired, &versions, &manager)
             }
         };
         let managed_fields = apply::managed_fields_after_scale(&live.managed_fields, &managers, &versions);
