@@ -54,9 +54,9 @@ async fn patch(client: &Client, path: &str, change: Value) -> Value {
 fn assert_subset(recorded: &Value, actual: &Value, path: &str) {
     match recorded {
         Value::Object(fields) => {
-            fields.iter().for_each(|(name, recorded)| {
-                assert_subset(recorded, &actual[name], &format!("{path} {name}"))
-            });
+            for (name, recorded) in fields {
+                assert_subset(recorded, &actual[name], &format!("{path} {name}"));
+            }
         }
         Value::Array(items) => {
             assert_eq!(items.len(), actual.as_array().map_or(0, Vec::len), "{path}");

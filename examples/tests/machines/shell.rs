@@ -12,10 +12,10 @@ pub(crate) type Output = Result<String, String>;
 
 pub(crate) fn shell(script: &str) -> Output {
     let output = Command::new("bash").args(["-ec", script]).output().unwrap();
-    match output.status.success() {
-        true => Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned()),
-        false => Err(format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr))),
+    if !output.status.success() {
+        return Err(format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr)));
     }
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
 /// Repeats `attempt` until it succeeds. On a timeout, panics with its last error.

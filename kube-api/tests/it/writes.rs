@@ -67,13 +67,14 @@ async fn malformed_subresource_body_is_rejected_with_field_name() {
         let before = admin.get(object).await.ok();
         let target = format!("{object}/{subresource}");
         let created = matches!(subresource, "binding" | "eviction" | "token");
-        let responses = match created {
-            true => vec![admin.post(&target, body.clone()).await],
-            false => vec![
+        let responses = if created {
+            vec![admin.post(&target, body.clone()).await]
+        } else {
+            vec![
                 admin.put(&target, body.clone()).await,
                 admin.patch(&target, "merge-patch", body.clone()).await,
                 admin.patch(&target, "strategic-merge-patch", body.clone()).await,
-            ],
+            ]
         };
         for response in responses {
             let (code, _, message) = response.status();

@@ -4,7 +4,6 @@ use bytes::Bytes;
 
 use super::MvccState;
 use super::scan::RangeScan;
-use super::version::StoredKeyVersion;
 use crate::{
     Compare, DeleteRequest, DeleteResponse, Event, EventKind, KeyRange, KeyValue, Op, OpResult, Precondition,
     PutRequest, PutResponse, RangeRequest, Result, Revision, TxnRequest, TxnResponse,

@@ -160,10 +160,10 @@ mod tests {
     #[test]
     fn votes_are_withheld_only_in_lease_read_mode() {
         let mut lease = ReadLease::new(&config(ReadMode::Lease { drift_percent: 0 }), false);
-        (0..10).for_each(|_| {
+        for _ in 0..10 {
             assert!(lease.is_withholding_vote());
             lease.tick();
-        });
+        }
         assert!(!lease.is_withholding_vote());
         let mut without = ReadLease::new(&config(ReadMode::Quorum), false);
         without.heard_from_leader();

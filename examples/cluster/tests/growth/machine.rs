@@ -89,9 +89,12 @@ impl SimulatedMachine {
 
 fn count_entries(dir: &Path) -> usize {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
-    let count_children = |entry: std::fs::DirEntry| match entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-        true => count_entries(&entry.path()),
-        false => 0,
-    };
-    entries.map(|entry| 1 + count_children(entry)).sum()
+    let mut count = 0;
+    for entry in entries {
+        count += 1;
+        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            count += count_entries(&entry.path());
+        }
+    }
+    count
 }

@@ -55,9 +55,10 @@ async fn start_echo_server(is_tls: bool) -> SocketAddr {
             let http = Server::new(TokioExecutor::new());
             let service = service_fn(move |request| echo(request, address.port()));
             tokio::spawn(async move {
-                match is_tls {
-                    true => http.serve_connection(TokioIo::new(tls.accept(stream).await?), service).await,
-                    false => http.serve_connection(TokioIo::new(stream), service).await,
+                if is_tls {
+                    http.serve_connection(TokioIo::new(tls.accept(stream).await?), service).await
+                } else {
+                    http.serve_connection(TokioIo::new(stream), service).await
                 }
             });
         }

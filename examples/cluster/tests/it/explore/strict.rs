@@ -184,9 +184,10 @@ fn explore_edit_is_lost_only_if_a_conflict_is_overridden() {
             let mut source = maps.get("source").await.unwrap();
             while maps.replace("source", &Default::default(), &source).await.is_err() {
                 let current = maps.get("source").await.unwrap();
-                match overrides {
-                    true => source.metadata.resource_version = current.resource_version(),
-                    false => source = current,
+                if overrides {
+                    source.metadata.resource_version = current.resource_version();
+                } else {
+                    source = current;
                 }
             }
         };

@@ -60,10 +60,8 @@ impl ClusterProcess {
     pub(super) async fn wait_until_serving(&mut self) -> Result<StartupTimes, Failure> {
         let first_line = self.wait_for_line("").await?;
         let node_ready = self.wait_for_line("is Ready").await?;
-        let first_response = match self.is_first_start {
-            true => Some(self.wait_for_line("first answer").await?),
-            false => None,
-        };
+        let first_response =
+            if self.is_first_start { Some(self.wait_for_line("first answer").await?) } else { None };
         self.wait_for_line("Ctrl-C").await?;
         Ok(StartupTimes { first_line, node_ready, first_response })
     }

@@ -81,9 +81,9 @@ impl MeasuredCluster {
         let mut command = Command::new(&self.program);
         let done =
             command.arg("--clean").arg("--data-dir").arg(self.dir.path().join("data")).output().await?;
-        match done.status.success() {
-            true => Ok(()),
-            false => Err(format!("cluster --clean failed: {}", String::from_utf8_lossy(&done.stderr)).into()),
+        if !done.status.success() {
+            return Err(format!("cluster --clean failed: {}", String::from_utf8_lossy(&done.stderr)).into());
         }
+        Ok(())
     }
 }

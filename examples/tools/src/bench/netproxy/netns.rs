@@ -50,9 +50,9 @@ impl NetNamespace {
     pub(crate) fn sh(&self, command: &str) -> Result<(), Failure> {
         let given = command.to_owned();
         let output = self.run(move || Command::new("sh").args(["-c", &given]).output())??;
-        match output.status.success() {
-            true => Ok(()),
-            false => Err(format!("{command}: {}", String::from_utf8_lossy(&output.stderr)).into()),
+        if !output.status.success() {
+            return Err(format!("{command}: {}", String::from_utf8_lossy(&output.stderr)).into());
         }
+        Ok(())
     }
 }

@@ -106,9 +106,9 @@ impl NftScript {
             (Command::new("nft").arg("-f").arg(path).output(), started.elapsed())
         })?;
         let output = output?;
-        match output.status.success() {
-            true => Ok(took),
-            false => Err(format!("nft: {}", String::from_utf8_lossy(&output.stderr)).into()),
+        if !output.status.success() {
+            return Err(format!("nft: {}", String::from_utf8_lossy(&output.stderr)).into());
         }
+        Ok(took)
     }
 }

@@ -120,11 +120,11 @@ impl fmt::Display for MeasurementComparison {
         write!(f, "{}\t{:.1}", self.name, median(self.samples.ours.clone()))?;
         let Some((ratio, [low, high])) = self.ratio() else { return write!(f, "\t-\t-") };
         write!(f, "\t{:.1}", median(self.samples.peer.clone()))?;
-        match ratio.is_finite() {
-            true => write!(f, "\t{ratio:.2}\t[{low:.2}, {high:.2}]"),
-            // The ratio is infinite if one value is zero.
-            false => write!(f, "\t-"),
+        // The ratio is infinite if one value is zero.
+        if !ratio.is_finite() {
+            return write!(f, "\t-");
         }
+        write!(f, "\t{ratio:.2}\t[{low:.2}, {high:.2}]")
     }
 }
 

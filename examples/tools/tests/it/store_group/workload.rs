@@ -188,9 +188,10 @@ async fn run_watcher(
         while !is_done(next) {
             let Ok(Some(Ok(response))) = timeout(REQUEST_TIMEOUT, stream.next()).await else { break };
             next = response.events.last().map_or(next, |event| event.kv.mod_revision + 1);
-            watched.told.push(match response.events.is_empty() {
-                true => RecordedWatchResponse::Progress(response.revision),
-                false => RecordedWatchResponse::Events(response.events),
+            watched.told.push(if response.events.is_empty() {
+                RecordedWatchResponse::Progress(response.revision)
+            } else {
+                RecordedWatchResponse::Events(response.events)
             });
         }
         empty_watches =

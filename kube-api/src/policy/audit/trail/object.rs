@@ -101,6 +101,15 @@ mod tests {
     use super::*;
     use kube_api_http::request::RequestInfo;
 
+    #[test]
+    fn audit_keeps_rows_that_are_not_those_of_a_table() {
+        let config =
+            RequestAuditConfig { level: Level::Request, omitted_stages: 0, omits_managed_fields: true };
+        let object = json!({"rows": [1, "a", null, [], {"cells": []}]});
+
+        assert_eq!(prepare_for_audit(object.clone(), config), object);
+    }
+
     #[tokio::test]
     async fn audit_records_large_and_small_request_bodies_alike() {
         for (level, size) in

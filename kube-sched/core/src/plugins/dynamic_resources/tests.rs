@@ -229,9 +229,10 @@ fn dra_post_filter_deallocates_only_unshared_claims() {
         snapshot.upsert_node(Arc::new(cordoned));
         let decision = decide(&snapshot, &pod("p", &["c"]));
         let message = decision.message();
-        let (verdict, refused) = match deallocated {
-            true => ("deallocation of ResourceClaim completed", Some("c")),
-            false => ("still not schedulable", None),
+        let (verdict, refused) = if deallocated {
+            ("deallocation of ResourceClaim completed", Some("c"))
+        } else {
+            ("still not schedulable", None)
         };
         let expected = format!(
             "0/2 nodes are available: 1 node(s) were unschedulable, 1 resourceclaim not available on the node. {verdict}, preemption:"

@@ -18,10 +18,11 @@ pub(super) fn items(rng: &mut SeededRng, nodes: usize) -> Vec<InitialObject> {
         }
     }
     for index in 0..rng.below(3) {
-        let node_selection = match rng.chance(30) {
-            true => json!({"allNodes": true}),
-            false => json!({"nodeSelector": {"nodeSelectorTerms": [{"matchExpressions": [
-                {"key": ZONE, "operator": "In", "values": [rng.choose(ZONES)]}]}]}}),
+        let node_selection = if rng.chance(30) {
+            json!({"allNodes": true})
+        } else {
+            json!({"nodeSelector": {"nodeSelectorTerms": [{"matchExpressions": [
+                {"key": ZONE, "operator": "In", "values": [rng.choose(ZONES)]}]}]}})
         };
         items.push(slice(rng, DRIVERS[1], &format!("pool-{index}"), &node_selection));
     }
