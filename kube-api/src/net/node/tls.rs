@@ -106,3 +106,25 @@ impl NodeConnector for TlsConnector {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use kube_api_pki::pki::{Pki, Subject};
+    use rustls::SignatureScheme;
+
+    use super::*;
+
+    #[test]
+    fn kubelet_client_presents_its_whole_chain() {
+        let dir = tempfile::tempdir().unwrap();
+        let pki = Pki::open(dir.path(), jiff::Timestamp::now()).unwrap();
+        let mut identity = pki.client("kubelet-client", &Subject::new("apiserver")).unwrap();
+        identity.cert_pem.push_str(pki.ca_pem());
+
+        let connector = TlsConnector::unverified(&identity).unwrap();
+
+        let resolver = &connector.tls.config().client_auth_cert_resolver;
+        let presented = resolver.resolve(&[], &[SignatureScheme::ECDSA_NISTP256_SHA256]).unwrap();
+        assert_eq!(presented.cert.len(), 2);
+    }
+}

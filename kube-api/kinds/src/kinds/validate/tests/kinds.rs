@@ -223,6 +223,18 @@ fn storage_class_rbac_secret_priority_class_and_csr_are_validated() {
             "data[.dockerconfigjson]: Invalid value: \"<secret contents redacted>\": invalid character 'i' in literal null (expecting 'u')",
         ),
         (
+            "",
+            "secrets",
+            json!({"type": "kubernetes.io/dockerconfigjson", "data": {".dockerconfigjson": "dHJ1"}}),
+            "data[.dockerconfigjson]: Invalid value: \"<secret contents redacted>\": invalid character ' ' in literal true (expecting 'e')",
+        ),
+        (
+            "",
+            "secrets",
+            json!({"type": "kubernetes.io/dockerconfigjson", "data": {".dockerconfigjson": "dHJ1ZQ=="}}),
+            "data[.dockerconfigjson]: Invalid value: \"<secret contents redacted>\": json: cannot unmarshal bool into Go value of type map[string]interface {}",
+        ),
+        (
             "scheduling.k8s.io",
             "priorityclasses",
             json!({"metadata": {"name": "system-mine"}, "value": 1}),
