@@ -26,6 +26,7 @@ impl<I: Iterator<Item: ChunkedListItem>> ChunkedList<I> {
     /// Creates a JSON list: the object `fields`, with the items appended as an array under the key `name`.
     pub fn new(fields: &Value, name: &str, items: I) -> Self {
         let mut head = json_writer::to_vec(fields, FieldOrder::BY_KIND);
+        // Reopen the object by dropping its closing brace, which the tail brings back.
         head.truncate(head.len().saturating_sub(1));
         head.extend(format!(",\"{name}\":[").bytes());
         Self::with_separator(head, b",", items, Bytes::from_static(b"]}\n"))
@@ -61,9 +62,12 @@ impl<I: Iterator<Item: ChunkedListItem>> Iterator for ChunkedList<I> {
                 self.buffer.extend_from_slice(&self.tail.take().unwrap_or_default());
                 break;
             };
-            if !std::mem::replace(&mut self.is_first, false) {
+
+            if !self.is_first {
                 self.buffer.extend_from_slice(self.separator);
             }
+            self.is_first = false;
+
             if item.length() >= CHUNK_SIZE / 2 {
                 self.large_item = Some(item.split(&mut self.buffer));
                 break;

@@ -197,21 +197,27 @@ fn format_conflicts(conflicts: &[FieldConflict]) -> String {
     if let [FieldConflict { owner, field }] = conflicts {
         return format!("Apply failed with 1 conflict: conflict with {owner}: {field}");
     }
-    let mut text = format!("Apply failed with {} conflicts: ", conflicts.len());
-    let mut lines: Vec<String> = Vec::new();
-    for group in conflicts.chunk_by(|a, b| a.owner == b.owner) {
-        lines.extend(group.first().map(|first| format!("conflicts with {}:", first.owner)));
-        lines.extend(group.iter().map(|conflict| format!("- {}", conflict.field)));
+
+    let mut lines = Vec::new();
+    let mut previous_owner = None;
+    for FieldConflict { owner, field } in conflicts {
+        if previous_owner != Some(owner) {
+            lines.push(format!("conflicts with {owner}:"));
+            previous_owner = Some(owner);
+        }
+        lines.push(format!("- {field}"));
     }
-    text.push_str(&lines.join("\n"));
-    text
+    format!("Apply failed with {} conflicts: {}", conflicts.len(), lines.join("\n"))
 }
 
+/// Formats validation errors, showing each distinct message once.
 fn format_invalid(kind: &str, group: &str, name: &str, errors: &[FieldError]) -> String {
     let kind = if group.is_empty() { kind.to_owned() } else { format!("{kind}.{group}") };
+
     let mut seen = HashSet::new();
-    let lines = errors.iter().map(ToString::to_string).filter(|line| seen.insert(line.clone()));
-    let lines: Vec<String> = lines.collect();
+    let mut lines: Vec<String> = errors.iter().map(ToString::to_string).collect();
+    lines.retain(|line| seen.insert(line.clone()));
+
     match lines.as_slice() {
         [one] => format!("{kind} {name:?} is invalid: {one}"),
         _ => format!("{kind} {name:?} is invalid: [{}]", lines.join(", ")),

@@ -171,14 +171,16 @@ impl FieldError {
 
 /// Formats a struct as upstream does: with all fields, in Go's order and with Go's names.
 fn format_go_struct(fields: &[&str], value: &Value) -> String {
-    let shown = fields.iter().map(|field| {
-        let capitals =
-            ["api", "seL"].iter().find(|start| field.starts_with(**start)).map_or(1, |start| start.len());
-        let (first, rest) = field.split_at(capitals.min(field.len()));
-        let value = value.get(*field).map_or_else(|| "null".to_owned(), Value::to_string);
-        format!("\"{}{rest}\":{value}", first.to_uppercase())
-    });
-    format!("{{{}}}", shown.collect::<Vec<_>>().join(","))
+    let members: Vec<String> =
+        fields.iter().map(|field| format!("\"{}\":{}", go_field_name(field), value[*field])).collect();
+    format!("{{{}}}", members.join(","))
+}
+
+/// Returns the Go name of a JSON field. A leading initialism is all capitals, as in `APIGroup` and `SELinuxOptions`.
+fn go_field_name(field: &str) -> String {
+    let capitals = if field.starts_with("api") || field.starts_with("seL") { 3 } else { 1 };
+    let (first, rest) = field.split_at(capitals.min(field.len()));
+    first.to_uppercase() + rest
 }
 
 /// Like [`FieldError::invalid`], for a struct value that is shown with Go's field names.
@@ -213,14 +215,21 @@ impl std::error::Error for FieldError {}
 pub fn with_error_budget(step: impl FnOnce() -> Vec<FieldError>) -> Vec<FieldError> {
     let (mut errors, within_budget) = budget::errors::run_limited(step);
     if !within_budget {
+        // Drop the placeholders that `charge_error` returned.
         errors.retain(|error| !error.path.is_empty());
     }
+
+    // The first error is always reported, whatever its size.
+    let mut reported = 1;
     let mut bytes = 0;
-    let fits = |error: &&FieldError| {
+    for error in errors.iter().take(MAX_REPORTED_ERRORS).skip(1) {
         bytes += cost(error).text;
-        bytes <= MAX_REPORTED_BYTES
-    };
-    let reported = 1 + errors.iter().take(MAX_REPORTED_ERRORS).skip(1).take_while(fits).count();
+        if bytes > MAX_REPORTED_BYTES {
+            break;
+        }
+        reported += 1;
+    }
+
     if !within_budget || errors.len() > reported {
         errors.truncate(reported);
         let detail = "too many errors, the rest is not shown".to_owned();

@@ -86,13 +86,19 @@ impl JsonDecodeState {
         &self,
         mut reader: serde_json::Deserializer<impl serde_json::de::Read<'de>>,
     ) -> serde_json::Result<Value> {
-        self.deserialize_value(&mut reader).and_then(|value| reader.end().map(|()| value))
+        let value = self.deserialize_value(&mut reader)?;
+        reader.end()?;
+        Ok(value)
     }
 
     fn record_duplicate(&self, path: &FieldPathNode<'_>) {
-        if self.duplicate_count.replace(self.duplicate_count.get() + 1) >= MAX_DUPLICATES {
+        // Repeats of one path count too, which bounds the work of formatting paths.
+        let count = self.duplicate_count.get();
+        if count >= MAX_DUPLICATES {
             return;
         }
+        self.duplicate_count.set(count + 1);
+
         let mut text = String::new();
         path.write(&mut text);
         let mut duplicates = self.duplicates.borrow_mut();
@@ -189,21 +195,29 @@ impl<'de> Visitor<'de> for JsonValueSeed<'_> {
             spend(MemoryCost::key(map.len(), key.len()))?;
             let slot = map.entry(key);
             let path = self.child_path(FieldPathSegment::Key(slot.key()));
-            if let Some(managed_fields) =
-                self.state.managed_fields.as_ref().filter(|_| path.is_managed_fields())
+
+            if let Some(managed_fields) = &self.state.managed_fields
+                && path.is_managed_fields()
             {
-                managed_fields
-                    .replace(Some(entries.next_value()?))
-                    .inspect(|_| self.state.record_duplicate(&path));
+                let previous = managed_fields.replace(Some(entries.next_value()?));
+                if previous.is_some() {
+                    self.state.record_duplicate(&path);
+                }
                 continue;
             }
+
+            // A duplicate is recorded before its value is read, so that duplicates are in document order.
             if matches!(slot, Entry::Occupied(_)) {
                 self.state.record_duplicate(&path);
             }
             let value = entries.next_value_seed(self.at(&path))?;
             match slot {
-                Entry::Vacant(slot) => _ = slot.insert(value),
-                Entry::Occupied(mut slot) => _ = slot.insert(value),
+                Entry::Vacant(slot) => {
+                    slot.insert(value);
+                }
+                Entry::Occupied(mut slot) => {
+                    slot.insert(value);
+                }
             }
         }
         Ok(Value::Object(map))

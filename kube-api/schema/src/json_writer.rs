@@ -70,13 +70,14 @@ impl<'v> JsonWriter<'v> {
         let known = order.fields(object);
         let start = self.pending.len();
         let mut has_others = false;
-        let fields = || object.iter().filter(|(key, _)| !omitted.contains(&key.as_str()));
-        let find = |key: &str| known.iter().enumerate().find(|(_, (name, _))| *name == key);
+        let fields = object.iter().filter(|(key, _)| !omitted.contains(&key.as_str()));
 
-        for (key, value) in fields() {
-            match find(key) {
-                Some((position, &(_, order))) => {
-                    self.pending.push(PendingField { position, key, value, order })
+        // All open objects sort their known fields on one stack, which saves an allocation per object.
+        for (key, value) in fields.clone() {
+            match known.iter().position(|(name, _)| *name == key.as_str()) {
+                Some(position) => {
+                    let (_, order) = known[position];
+                    self.pending.push(PendingField { position, key, value, order });
                 }
                 None => has_others = true,
             }
@@ -90,8 +91,10 @@ impl<'v> JsonWriter<'v> {
             self.value(field.value, field.order);
         }
 
+        // The remaining fields follow by name, which is the map's own order.
         if has_others {
-            for (key, value) in fields().filter(|(key, _)| find(key).is_none()) {
+            for (key, value) in fields.filter(|(key, _)| known.iter().all(|(name, _)| *name != key.as_str()))
+            {
                 self.key(key);
                 self.value(value, order.of_other_fields());
             }

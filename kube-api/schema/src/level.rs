@@ -20,7 +20,7 @@ use crate::error::Error;
 #[doc(alias = "emulated_version")]
 #[non_exhaustive]
 pub enum Level {
-    /// Kubernetes 1.35, which a store that has objects and records no version is at.
+    /// Kubernetes 1.35. This is the version of a store that has objects but records no version.
     V1_35,
     /// Kubernetes 1.36.
     V1_36,
@@ -105,9 +105,11 @@ impl FromStr for Level {
     /// Parses `1.37` or `v1.37`.
     fn from_str(text: &str) -> Result<Self, Error> {
         let number = text.trim_prefix('v');
-        Self::ALL.iter().copied().find(|level| level.to_string() == number).ok_or_else(|| {
-            let known = Vec::from_iter(Self::ALL.iter().map(Self::to_string)).join(", ");
-            Error::bad_request(format!("unsupported version {text:?}: expected one of {known}"))
-        })
+        if let Some(level) = Self::ALL.iter().find(|level| level.to_string() == number) {
+            return Ok(*level);
+        }
+
+        let known: Vec<String> = Self::ALL.iter().map(Self::to_string).collect();
+        Err(Error::bad_request(format!("unsupported version {text:?}: expected one of {}", known.join(", "))))
     }
 }

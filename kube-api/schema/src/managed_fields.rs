@@ -17,12 +17,15 @@ pub(crate) const BY_NAME: EntryOrder =
 pub(crate) fn copy(json: &mut JsonScanner<'_>, order: &EntryOrder, out: &mut Vec<u8>) -> Option<()> {
     let text = json.rest();
     let start = out.len();
-    copy_entries(json, order, out).or_else(|| {
-        *json = JsonScanner::new(text);
-        out.truncate(start);
-        out.extend_from_slice(json.value_text()?.trim_ascii_start());
-        Some(())
-    })
+    if copy_entries(json, order, out).is_some() {
+        return Some(());
+    }
+
+    // The value cannot be reordered, so undo the attempt and copy it as it is.
+    *json = JsonScanner::new(text);
+    out.truncate(start);
+    out.extend_from_slice(json.value_text()?.trim_ascii_start());
+    Some(())
 }
 
 fn copy_entries(json: &mut JsonScanner<'_>, order: &EntryOrder, out: &mut Vec<u8>) -> Option<()> {
@@ -31,12 +34,15 @@ fn copy_entries(json: &mut JsonScanner<'_>, order: &EntryOrder, out: &mut Vec<u8
     while has_more {
         copy_entry(json, order, out)?;
         has_more = json.next(b']')?;
-        out.extend(has_more.then_some(b','));
+        if has_more {
+            out.push(b',');
+        }
     }
     out.push(b']');
     Some(())
 }
 
+/// Copies one entry in the given order. Returns `None` if it has an unknown or duplicate field.
 fn copy_entry(json: &mut JsonScanner<'_>, order: &EntryOrder, out: &mut Vec<u8>) -> Option<()> {
     let mut fields = order.map(|_| None);
     let mut has_more = json.open(*b"{}")?;
@@ -46,13 +52,18 @@ fn copy_entry(json: &mut JsonScanner<'_>, order: &EntryOrder, out: &mut Vec<u8>)
         json.value_text()?;
 
         let position = order.iter().position(|name| name.as_bytes() == &*key)?;
-        fields[position].replace(json.consumed_of(start)).is_none().then_some(())?;
+        let duplicate = fields[position].replace(json.consumed_of(start));
+        if duplicate.is_some() {
+            return None;
+        }
         has_more = json.next(b'}')?;
     }
 
     out.push(b'{');
-    for (at, field) in fields.into_iter().flatten().enumerate() {
-        out.extend((at > 0).then_some(b','));
+    for (index, field) in fields.into_iter().flatten().enumerate() {
+        if index > 0 {
+            out.push(b',');
+        }
         out.extend_from_slice(field);
     }
     out.push(b'}');

@@ -51,11 +51,29 @@ fn after_string(mut text: &[u8]) -> &[u8] {
 pub fn depth_above(json: &[u8], limit: usize) -> Option<usize> {
     // Every level but the innermost starts with a bracket that is not closed at once. Counting those needs no
     // knowledge of strings, so it compiles to vector instructions, and most objects have too few to matter.
-    const CHUNK: usize = 224;
-    let opens = |(byte, next): (&u8, &u8)| u8::from((byte | 0x20 == b'{') & (next | 0x20 != b'}'));
-    let chunks = json.chunks(CHUNK).zip(json.get(1..)?.chunks(CHUNK));
-    let counts = chunks.map(|(bytes, next)| usize::from(bytes.iter().zip(next).map(opens).sum::<u8>()));
-    (counts.sum::<usize>() >= limit).then(|| depth(json)).filter(|levels| *levels > limit)
+    let following = json.get(1..)?;
+    let chunks = json.chunks(COUNTING_CHUNK).zip(following.chunks(COUNTING_CHUNK));
+    let open_brackets: usize =
+        chunks.map(|(bytes, next)| usize::from(count_open_brackets(bytes, next))).sum();
+    if open_brackets < limit {
+        return None;
+    }
+
+    let levels = depth(json);
+    if levels > limit { Some(levels) } else { None }
+}
+
+/// The number of bytes whose brackets are counted at once. The count must fit a `u8`.
+const COUNTING_CHUNK: usize = 224;
+
+/// Counts the opening brackets in `bytes` that are not closed by the byte at the same index of `following`.
+#[inline]
+fn count_open_brackets(bytes: &[u8], following: &[u8]) -> u8 {
+    // Setting this bit turns `[` and `]` into `{` and `}`.
+    const CURLY: u8 = 0x20;
+
+    let pairs = bytes.iter().zip(following);
+    pairs.map(|(byte, next)| u8::from((byte | CURLY == b'{') & (next | CURLY != b'}'))).sum()
 }
 
 /// Returns the nesting depth of a JSON value, which is 0 for a scalar.
@@ -73,25 +91,35 @@ pub fn value_depth(value: &Value) -> usize {
 /// Request bodies go through [`crate::decode`] instead, which bounds their memory.
 pub fn parse(json: &[u8]) -> Result<Value> {
     // Checking UTF-8 once is cheaper than letting the parser check each string.
-    let parsed =
-        str::from_utf8(json).map_or_else(|_| serde_json::from_slice(json), serde_json::from_str::<Value>);
+    let parsed: Result<Value> = match str::from_utf8(json) {
+        Ok(text) => serde_json::from_str(text),
+        Err(_) => serde_json::from_slice(json),
+    };
+
+    // The error may be the recursion limit. Any other error recurs in the second attempt.
     parsed.or_else(|_| parse_members(serde_json::from_slice(json)?, PARSER_LIMIT))
 }
 
 /// Parses each child of a JSON object or array separately, which resets the parser's depth counter. Disabling
 /// the limit instead would leave the recursion unbounded.
 fn parse_members(json: &RawValue, levels: usize) -> Result<Value> {
-    let member = |json: &RawValue| match serde_json::from_str(json.get()) {
-        Err(_) if levels > 1 => parse_members(json, levels - 1),
-        parsed => parsed,
-    };
     match json.get().as_bytes().first() {
         Some(b'{') => {
             let fields: BTreeMap<String, &RawValue> = serde_json::from_str(json.get())?;
-            fields.into_iter().map(|(key, value)| Ok((key, member(value)?))).collect()
+            fields.into_iter().map(|(key, value)| Ok((key, parse_member(value, levels)?))).collect()
         }
-        Some(b'[') => serde_json::from_str::<Vec<&RawValue>>(json.get())?.into_iter().map(member).collect(),
+        Some(b'[') => {
+            let items: Vec<&RawValue> = serde_json::from_str(json.get())?;
+            items.into_iter().map(|item| parse_member(item, levels)).collect()
+        }
         _ => serde_json::from_str(json.get()),
+    }
+}
+
+fn parse_member(json: &RawValue, levels: usize) -> Result<Value> {
+    match serde_json::from_str(json.get()) {
+        Err(_) if levels > 1 => parse_members(json, levels - 1),
+        parsed => parsed,
     }
 }
 

@@ -79,19 +79,36 @@ fn write_metadata<'v>(
 
 /// Whether two stored objects differ at most in the order of their fields.
 pub fn eq_ignoring_field_order(stored: &[u8], encoded: &[u8]) -> bool {
-    // A checksum that ignores the order spares nearly all real changes the parser.
-    let checksum = |json: &[u8]| json.iter().map(|byte| u32::from(*byte).pow(2)).fold(0, u32::wrapping_add);
-    let may_be_reordered = || stored.len() == encoded.len() && checksum(stored) == checksum(encoded);
+    if stored == encoded {
+        return true;
+    }
 
-    stored == encoded
-        || may_be_reordered()
-            && matches!([stored, encoded].map(nesting::parse), [Ok(old), Ok(new)] if old == new)
+    // Reordering keeps the length and the checksum, so nearly all real changes are found without parsing.
+    if stored.len() != encoded.len() || unordered_checksum(stored) != unordered_checksum(encoded) {
+        return false;
+    }
+    match (nesting::parse(stored), nesting::parse(encoded)) {
+        (Ok(old), Ok(new)) => old == new,
+        _ => false,
+    }
+}
+
+/// Returns a checksum that does not depend on the order of the bytes.
+fn unordered_checksum(json: &[u8]) -> u32 {
+    json.iter().map(|byte| u32::from(*byte).pow(2)).fold(0, u32::wrapping_add)
 }
 
 /// Whether a client's `managedFields` are those that [`split_managed_fields`] returned.
 pub fn is_same_managed_fields(given: &str, stored: &str) -> bool {
-    let sorted = || sorted_managed_fields(&mut JsonScanner::new(given.as_bytes()));
-    given == stored || given.len() == stored.len() && sorted().is_some_and(|given| given == stored)
+    if given == stored {
+        return true;
+    }
+    if given.len() != stored.len() {
+        return false;
+    }
+
+    // A client may send the entries back in the order in which they were served.
+    sorted_managed_fields(&mut JsonScanner::new(given.as_bytes())).is_some_and(|sorted| sorted == stored)
 }
 
 /// Splits a stored object into its JSON without `managedFields`, and their JSON with fields sorted by name.
@@ -106,8 +123,13 @@ pub fn split_managed_fields(stored: &[u8]) -> Option<(Vec<u8>, String)> {
     }
 
     let entries = sorted_managed_fields(&mut scanner)?;
-    let tail = scanner.rest();
-    let tail = tail.strip_prefix(b",").filter(|_| head.ends_with(b"{")).unwrap_or(tail);
+
+    // The head ends before the comma that precedes `managedFields`. If that field is the first, the comma after
+    // it must go instead.
+    let mut tail = scanner.rest();
+    if head.ends_with(b"{") {
+        tail = tail.trim_prefix(b",");
+    }
     Some(([head, tail].concat(), entries))
 }
 

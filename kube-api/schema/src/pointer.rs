@@ -27,11 +27,15 @@ impl JsonLookupExt for Value {
         loop {
             let end = rest.bytes().position(|byte| matches!(byte, b'/' | b'~')).unwrap_or(rest.len());
             let (key, next) = rest.split_at_checked(end)?;
+            // A segment with an escape must be copied anyway, so `serde_json` can handle it.
+            if next.starts_with('~') {
+                return self.pointer(pointer);
+            }
+
             value = match value {
-                _ if next.starts_with('~') => return self.pointer(pointer),
-                Self::Array(items) => items.get(key.parse::<usize>().ok()?),
-                _ => value.field(key),
-            }?;
+                Self::Array(items) => items.get(key.parse::<usize>().ok()?)?,
+                _ => value.field(key)?,
+            };
             let Some(next) = next.strip_prefix('/') else { return Some(value) };
             rest = next;
         }
@@ -69,8 +73,13 @@ impl PartialOrd for JsonMapKey {
 
 /// Splits a path at the first `separator`. Segments are too short for the standard library's search to pay off.
 pub fn split_first_segment(path: &str, separator: u8) -> (&str, &str) {
-    let split_at = |at| Some((path.get(..at)?, path.get(at + 1..)?));
-    path.bytes().position(|byte| byte == separator).and_then(split_at).unwrap_or((path, ""))
+    if let Some(index) = path.bytes().position(|byte| byte == separator)
+        && let Some(first) = path.get(..index)
+        && let Some(rest) = path.get(index + 1..)
+    {
+        return (first, rest);
+    }
+    (path, "")
 }
 
 #[cfg(test)]

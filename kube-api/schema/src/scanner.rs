@@ -39,7 +39,11 @@ impl<'a> JsonScanner<'a> {
     /// Consumes `text` if it comes next.
     #[inline]
     pub fn literal<const N: usize>(&mut self, text: &[u8; N]) -> Option<()> {
-        self.0 = self.0.split_first_chunk().filter(|(first, _)| *first == text)?.1;
+        let (first, rest) = self.0.split_first_chunk::<N>()?;
+        if first != text {
+            return None;
+        }
+        self.0 = rest;
         Some(())
     }
 
@@ -53,8 +57,11 @@ impl<'a> JsonScanner<'a> {
     /// Consumes the comma or the closing bracket after a value, and returns whether another value follows.
     #[inline]
     pub fn next(&mut self, close: u8) -> Option<bool> {
-        let byte = *self.0.split_off_first()?;
-        (byte == b',' || byte == close).then_some(byte == b',')
+        match *self.0.split_off_first()? {
+            b',' => Some(true),
+            byte if byte == close => Some(false),
+            _ => None,
+        }
     }
 
     /// Consumes a member's name and the colon.
@@ -77,13 +84,23 @@ impl<'a> JsonScanner<'a> {
     }
 
     pub(crate) fn boolean(&mut self) -> Option<bool> {
-        self.literal(b"true").map(|()| true).or_else(|| self.literal(b"false").map(|()| false))
+        if self.literal(b"true").is_some() {
+            return Some(true);
+        }
+        self.literal(b"false")?;
+        Some(false)
     }
 
     /// Consumes an integer. Consumes nothing if another value comes next.
     pub(crate) fn integer(&mut self) -> Option<i64> {
-        let (sign, text) = self.0.strip_prefix(b"-").map_or((1, self.0), |text| (-1, text));
-        let (digits, rest) = text.split_at(text.iter().take_while(|byte| byte.is_ascii_digit()).count());
+        let (sign, text) = match self.0.strip_prefix(b"-") {
+            Some(text) => (-1, text),
+            None => (1, self.0),
+        };
+        let length = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
+        let (digits, rest) = text.split_at(length);
+
+        // `-0`, leading zeros, fractions and exponents are left to the general parser.
         let is_canonical = matches!((sign, digits), (1, b"0") | (_, [b'1'..=b'9', ..]));
         if !is_canonical || digits.len() > MAX_DIGITS || matches!(rest.first(), Some(b'.' | b'e' | b'E')) {
             return None;
@@ -124,10 +141,10 @@ impl<'a> JsonScanner<'a> {
     }
 
     fn canonical_object(&mut self, depth: u8) -> Option<()> {
-        let unescaped = |key: &'a [u8]| key.iter().filter(|byte| **byte != b'\\');
         let mut has_more = self.open(*b"{}")?;
         let mut previous = None;
         while has_more {
+            // A parsed object prints its keys sorted and without duplicates.
             let key = self.canonical_string()?;
             if previous.is_some_and(|previous| unescaped(previous).ge(unescaped(key))) {
                 return None;
@@ -170,21 +187,39 @@ impl<'a> JsonScanner<'a> {
     }
 }
 
+/// Returns the bytes of a string whose only escapes are quotes, without the backslashes.
+#[inline]
+fn unescaped(text: &[u8]) -> impl Iterator<Item = &u8> {
+    text.iter().filter(|byte| **byte != b'\\')
+}
+
 /// Counts the leading bytes that are ASCII and need no escaping, eight at a time.
 #[inline]
 pub(crate) fn plain_length(text: &[u8]) -> usize {
-    const ONES: u64 = u64::MAX / 255;
     let (words, tail) = text.as_chunks::<8>();
-    for (at, word) in words.iter().enumerate() {
+    for (index, word) in words.iter().enumerate() {
         let word = u64::from_le_bytes(*word);
-        // Subtracting from an ASCII byte sets its top bit only if it borrows. A borrow may also flag later
-        // bytes, but only the first flag counts.
-        let equals = |byte: u8| (word ^ (ONES * u64::from(byte))).wrapping_sub(ONES);
-        let flags = (equals(b'"') | equals(b'\\') | word.wrapping_sub(ONES * 0x20) | word) & (ONES << 7);
+
+        // Subtracting from an ASCII byte sets its top bit only if it borrows, and other bytes have it set
+        // already. A borrow may also flag later bytes, but only the first flag counts.
+        let quotes = (word ^ repeated(b'"')).wrapping_sub(repeated(1));
+        let backslashes = (word ^ repeated(b'\\')).wrapping_sub(repeated(1));
+        let controls = word.wrapping_sub(repeated(b' '));
+        let flags = (quotes | backslashes | controls | word) & repeated(0x80);
         if flags != 0 {
-            return at * 8 + flags.trailing_zeros() as usize / 8;
+            return index * 8 + flags.trailing_zeros() as usize / 8;
         }
     }
-    let is_plain = |byte: &&u8| matches!(**byte, 0x20..0x80) && !matches!(**byte, b'"' | b'\\');
-    words.len() * 8 + tail.iter().take_while(is_plain).count()
+    words.len() * 8 + tail.iter().take_while(|byte| is_plain(**byte)).count()
+}
+
+/// Returns a word that has `byte` in each of its eight bytes.
+#[inline]
+const fn repeated(byte: u8) -> u64 {
+    u64::from_le_bytes([byte; 8])
+}
+
+#[inline]
+fn is_plain(byte: u8) -> bool {
+    matches!(byte, 0x20..0x80) && !matches!(byte, b'"' | b'\\')
 }

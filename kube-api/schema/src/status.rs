@@ -10,12 +10,14 @@ use crate::field::FieldError;
 impl Error {
     /// The HTTP status code.
     pub fn code(&self) -> StatusCode {
-        self.classify().0
+        let (code, _) = self.classify();
+        code
     }
 
     /// The machine-readable `reason` of the `Status`.
     pub fn reason(&self) -> &'static str {
-        self.classify().1
+        let (_, reason) = self.classify();
+        reason
     }
 
     fn classify(&self) -> (StatusCode, &'static str) {
@@ -167,8 +169,11 @@ fn conflict_cause(conflict: &FieldConflict) -> Value {
 }
 
 fn invalid_details(kind: &str, group: &str, name: &str, errors: &[FieldError]) -> Map<String, Value> {
-    let cause = |e: &FieldError| json!({"reason": e.reason(), "message": e.body(), "field": e.path});
     let mut map = target_details(&Target::new(group, kind, name));
-    map.insert("causes".to_owned(), errors.iter().map(cause).collect());
+    map.insert("causes".to_owned(), errors.iter().map(field_error_cause).collect());
     map
+}
+
+fn field_error_cause(error: &FieldError) -> Value {
+    json!({"reason": error.reason(), "message": error.body(), "field": error.path})
 }

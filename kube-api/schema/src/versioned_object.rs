@@ -65,14 +65,12 @@ impl VersionedObject {
     /// Returns the length of the leading `{"kind":"…","apiVersion":"…",` that precedes `metadata`, or 0 if the
     /// object was stored in another form.
     pub fn type_meta_length(&self) -> u16 {
-        let mut head = JsonScanner::new(&self.stored);
-        let mut measure = || {
-            head.literal(b"{\"kind\":").and_then(|()| head.string())?;
-            head.literal(b",\"apiVersion\":").and_then(|()| head.string())?;
-            head.literal(b",").filter(|()| head.rest().starts_with(b"\"metadata\":{"))?;
-            u16::try_from(self.stored.len() - head.rest().len()).ok()
-        };
-        measure().unwrap_or(0)
+        match after_type_meta(&self.stored) {
+            Some(rest) if rest.starts_with(METADATA_PREFIX) => {
+                u16::try_from(self.stored.len() - rest.len()).unwrap_or(0)
+            }
+            _ => 0,
+        }
     }
 
     /// Converts the object into a list item that omits `omitted` bytes: its [`Self::type_meta_length`], or 0.
@@ -137,14 +135,30 @@ impl ChunkedListItem for JsonListItem {
     }
 
     fn write(&self, out: &mut Vec<u8>) {
-        out.extend(self.needs_brace.then_some(b'{'));
+        if self.needs_brace {
+            out.push(b'{');
+        }
         self.rest.write(out);
     }
 
     fn split(self, head: &mut Vec<u8>) -> Bytes {
-        head.extend(self.needs_brace.then_some(b'{'));
+        if self.needs_brace {
+            head.push(b'{');
+        }
         self.rest.split(head)
     }
+}
+
+/// Returns the text after a leading `{"kind":"…","apiVersion":"…",`.
+#[inline]
+fn after_type_meta(object: &[u8]) -> Option<&[u8]> {
+    let mut scanner = JsonScanner::new(object);
+    scanner.literal(b"{\"kind\":")?;
+    scanner.string()?;
+    scanner.literal(b",\"apiVersion\":")?;
+    scanner.string()?;
+    scanner.literal(b",")?;
+    Some(scanner.rest())
 }
 
 /// Returns the byte offset of the first field in `metadata`, or 0 if there is no `metadata`.
@@ -155,6 +169,7 @@ pub(crate) fn metadata_start(object: &[u8]) -> usize {
 
 /// Returns the byte offset at which `resourceVersion` belongs, or 0 if there is no `metadata`.
 fn version_offset(object: &[u8]) -> usize {
+    // These fields precede `resourceVersion` in upstream's order.
     let rest = &object[metadata_start(object)..];
     let rest = after_field(rest, b"\"name\":\"").unwrap_or(rest);
     let rest = after_field(rest, b"\"generateName\":\"").unwrap_or(rest);

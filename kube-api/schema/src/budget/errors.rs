@@ -29,7 +29,8 @@ pub(crate) fn spend(cost: impl FnOnce() -> MemoryCost) -> bool {
 /// Runs checks outside the memory budget for validation errors. Meant for checks that limit their own errors
 /// and discard many, such as those of unmatched schema alternatives.
 pub fn without_error_budget<T>(step: impl FnOnce() -> T) -> T {
-    run_with_budget(&ERROR_BUDGET, RemainingMemoryBudget::Unlimited, step).0
+    let (result, _) = run_with_budget(&ERROR_BUDGET, RemainingMemoryBudget::Unlimited, step);
+    result
 }
 
 /// Returns whether the memory budget for validation errors is exhausted, so that building more errors is pointless.

@@ -54,10 +54,10 @@ pub fn with_decode_budget<T>(length: usize, step: impl FnOnce() -> T) -> Result<
     let length = length.max(DEFAULT_MAX_BODY_BYTES);
     let memory = allowed_memory(length, memory_limit());
     let text = length.saturating_mul(TEXT_PER_BYTE);
-    match run_with_budget(&VALUE_BUDGET, RemainingMemoryBudget::Limited(MemoryCost { memory, text }), step) {
-        (done, true) => Ok(done),
-        (_, false) => Err(MemoryBudgetExceeded),
-    }
+    let budget = RemainingMemoryBudget::Limited(MemoryCost { memory, text });
+
+    let (result, within_budget) = run_with_budget(&VALUE_BUDGET, budget, step);
+    if within_budget { Ok(result) } else { Err(MemoryBudgetExceeded) }
 }
 
 fn allowed_memory(length: usize, machine_bytes: u64) -> usize {
@@ -106,7 +106,10 @@ fn run_with_budget<T>(
 ) -> (T, bool) {
     // A guard restores the previous budget, so that a panic does not leave the thread with an exhausted one.
     let _restore = DropGuard::new(key.replace(budget), |previous| key.set(previous));
-    (step(), !matches!(key.get(), RemainingMemoryBudget::Exhausted))
+
+    let result = step();
+    let within_budget = !matches!(key.get(), RemainingMemoryBudget::Exhausted);
+    (result, within_budget)
 }
 
 #[cfg(test)]

@@ -13,43 +13,78 @@ const MAX_DEPTH: usize = 128;
 /// The CBOR tag for bytes that are base64-encoded in JSON.
 const BASE64_TAG: u64 = 22;
 
+/// The major types whose items own heap memory (RFC 8949, section 3.1).
+const BYTE_STRING: u8 = 2;
+const TEXT_STRING: u8 = 3;
+const ARRAY: u8 = 4;
+const MAP: u8 = 5;
+
+/// A well-formed CBOR value that JSON cannot represent.
+#[derive(Debug, thiserror::Error)]
+enum UnsupportedCbor {
+    #[error("the CBOR body has a number that is too large")]
+    NumberTooLarge(#[from] std::num::TryFromIntError),
+    #[error("the CBOR body has a text that is not UTF-8")]
+    InvalidUtf8(#[from] std::string::FromUtf8Error),
+    #[error("the CBOR body has a key twice")]
+    DuplicateKey,
+    #[error("the CBOR body has a key that is no text")]
+    NonStringKey,
+    #[error("the CBOR body has a value that JSON does not have")]
+    NoJsonType,
+}
+
 pub(super) fn decode(body: &[u8]) -> Result<Decoded, DecodeError> {
-    if !item_costs(body).all(spend) {
-        return Err(DecodeError::TooLarge);
+    // The decoder itself has no budget, so the items are charged beforehand. A malformed item ends this pass,
+    // and the decoder reports it.
+    let mut rest = body;
+    while let Some((cost, after)) = first_item_cost(rest) {
+        if !spend(cost) {
+            return Err(DecodeError::TooLarge);
+        }
+        rest = after;
     }
+
     let value: Cbor = ciborium::de::from_reader_with_recursion_limit(body, MAX_DEPTH)
         .map_err(|error| DecodeError::Cbor(format!("the CBOR body is malformed: {error}")))?;
-    let value = cbor_to_json(value).map_err(|what| DecodeError::Cbor(format!("the CBOR body has {what}")))?;
+    let value = cbor_to_json(value).map_err(|error| DecodeError::Cbor(error.to_string()))?;
     Ok(Decoded { value, duplicates: Vec::new() })
 }
 
-/// Estimates the memory cost of each CBOR item from its header, because the decoder itself has no budget.
-/// Stops at the first malformed item.
-fn item_costs(mut rest: &[u8]) -> impl Iterator<Item = MemoryCost> {
-    std::iter::from_fn(move || {
-        let (head, after) = rest.split_first()?;
-        let major = head >> 5;
-        let short = head & 31;
-        let (long, after) =
-            after.split_at_checked(if (24..28).contains(&short) { 1 << (short - 24) } else { 0 })?;
-        let long = long.iter().fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
-        let length = if short < 24 { short.into() } else { usize::try_from(long).unwrap_or(usize::MAX) };
-        rest = if matches!(major, 2 | 3) { after.get(length..)? } else { after };
-        Some(match major {
-            2 | 3 => MemoryCost::ITEM + MemoryCost::string(length),
-            4 if short > 0 => MemoryCost::item(0),
-            5 if short > 0 => MemoryCost::key(0, 0),
-            _ => MemoryCost::ITEM,
-        })
-    })
+/// Estimates the memory cost of the first item from its header, and returns it with the bytes that follow. The
+/// elements of an array or map are items of their own.
+fn first_item_cost(bytes: &[u8]) -> Option<(MemoryCost, &[u8])> {
+    let (head, rest) = bytes.split_first()?;
+    let major_type = head >> 5;
+    let additional_info = head & 0x1f;
+
+    // The additional information is either the item's length, or says that it follows in 1, 2, 4 or 8 bytes.
+    let (length, rest) = match additional_info {
+        0..24 => (usize::from(additional_info), rest),
+        24..28 => {
+            let (argument, rest) = rest.split_at_checked(1 << (additional_info - 24))?;
+            let length = argument.iter().fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
+            (usize::try_from(length).unwrap_or(usize::MAX), rest)
+        }
+        _ => (0, rest),
+    };
+
+    match major_type {
+        BYTE_STRING | TEXT_STRING => {
+            let rest = rest.get(length..)?;
+            Some((MemoryCost::ITEM + MemoryCost::string(length), rest))
+        }
+        ARRAY if additional_info > 0 => Some((MemoryCost::item(0), rest)),
+        MAP if additional_info > 0 => Some((MemoryCost::key(0, 0), rest)),
+        _ => Some((MemoryCost::ITEM, rest)),
+    }
 }
 
-/// Converts a CBOR value to JSON, or describes the part that JSON cannot represent.
-fn cbor_to_json(value: Cbor) -> Result<Value, &'static str> {
+fn cbor_to_json(value: Cbor) -> Result<Value, UnsupportedCbor> {
     Ok(match value {
         Cbor::Null => Value::Null,
         Cbor::Bool(flag) => flag.into(),
-        Cbor::Integer(number) => i64::try_from(number).map_err(|_| "a number that is too large")?.into(),
+        Cbor::Integer(number) => i64::try_from(number)?.into(),
         Cbor::Float(number) if number.is_finite() => number.into(),
         Cbor::Text(_) | Cbor::Bytes(_) => cbor_to_string(value)?.into(),
         Cbor::Tag(BASE64_TAG, inner) => match *inner {
@@ -61,21 +96,22 @@ fn cbor_to_json(value: Cbor) -> Result<Value, &'static str> {
         Cbor::Map(entries) => {
             let mut map = Map::new();
             for (key, value) in entries {
-                if map.insert(cbor_to_string(key)?, cbor_to_json(value)?).is_some() {
-                    return Err("a key twice");
+                let previous = map.insert(cbor_to_string(key)?, cbor_to_json(value)?);
+                if previous.is_some() {
+                    return Err(UnsupportedCbor::DuplicateKey);
                 }
             }
             Value::Object(map)
         }
-        _ => return Err("a value that JSON does not have"),
+        _ => return Err(UnsupportedCbor::NoJsonType),
     })
 }
 
-fn cbor_to_string(value: Cbor) -> Result<String, &'static str> {
+fn cbor_to_string(value: Cbor) -> Result<String, UnsupportedCbor> {
     match value {
         Cbor::Text(text) => Ok(text),
-        Cbor::Bytes(bytes) => String::from_utf8(bytes).map_err(|_| "a text that is not UTF-8"),
-        _ => Err("a key that is no text"),
+        Cbor::Bytes(bytes) => Ok(String::from_utf8(bytes)?),
+        _ => Err(UnsupportedCbor::NonStringKey),
     }
 }
 

@@ -15,7 +15,8 @@ pub(super) fn decode(body: &[u8]) -> Result<Decoded, DecodeError> {
 /// object, and most clients send them back unchanged.
 pub fn decode_splitting_managed_fields(body: &[u8]) -> Result<(Decoded, Option<Box<RawValue>>), DecodeError> {
     let state = JsonDecodeState::splitting_managed_fields();
-    Ok((decode_with_budget(body, || read(body, &state))?, state.managed_fields.and_then(Cell::into_inner)))
+    let decoded = decode_with_budget(body.len(), || read(body, &state))?;
+    Ok((decoded, state.managed_fields.and_then(Cell::into_inner)))
 }
 
 fn read(body: &[u8], state: &JsonDecodeState) -> Result<Decoded, DecodeError> {
@@ -38,16 +39,22 @@ fn go_error_message(error: &serde_json::Error, body: &[u8]) -> String {
         return "exceeded max depth".to_owned();
     }
 
-    let line_start: usize =
-        body.split_inclusive(|b| *b == b'\n').take(error.line().saturating_sub(1)).map(<[u8]>::len).sum();
-    match body.get(..line_start + error.column()) {
-        Some([before @ .., byte]) if error.is_syntax() => {
-            let literal = literal_context(before).filter(|_| text.starts_with("expected ident"));
-            let context = literal.as_deref().unwrap_or_else(|| syntax_error_context(&text));
-            format!("invalid character {:?} {context}", char::from(*byte))
-        }
-        _ => text,
+    if !error.is_syntax() {
+        return text;
     }
+
+    // Go names the offending character, whereas serde gives its line and column.
+    let earlier_lines = body.split_inclusive(|byte| *byte == b'\n').take(error.line().saturating_sub(1));
+    let line_start: usize = earlier_lines.map(<[u8]>::len).sum();
+    let Some([before @ .., byte]) = body.get(..line_start + error.column()) else { return text };
+    let character = char::from(*byte);
+
+    if text.starts_with("expected ident")
+        && let Some(context) = literal_context(before)
+    {
+        return format!("invalid character {character:?} {context}");
+    }
+    format!("invalid character {character:?} {}", syntax_error_context(&text))
 }
 
 /// Describes the unfinished `true`, `false` or `null` at the end of `json`.

@@ -16,7 +16,7 @@ mod tests;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::budget;
+use crate::{budget, protobuf};
 
 pub use crate::decode_error::DecodeError;
 pub use crate::json_reader::decode_embedded_json;
@@ -49,31 +49,36 @@ pub struct Decoded {
 /// ```
 pub fn decode(body: &[u8], media: MediaType) -> Result<Decoded, DecodeError> {
     let decoded = decode_strictly(body, media, body.len());
+
     // Looking for invalid Unicode only after a failure keeps that scan off the common path.
-    let replaced =
-        matches!(decoded, Err(DecodeError::Json(_))).then(|| replace_invalid_unicode(body)).flatten();
-    replaced.map_or(decoded, |replaced| decode_strictly(&replaced, media, body.len()))
+    if matches!(decoded, Err(DecodeError::Json(_)))
+        && let Some(replaced) = replace_invalid_unicode(body)
+    {
+        return decode_strictly(&replaced, media, body.len());
+    }
+    decoded
 }
 
-/// The memory budget follows from the `received` length, since replacement characters can triple a body.
+/// Decodes a body without replacing invalid Unicode. The memory budget follows from the `received` length, since
+/// replacement characters can triple a body.
 fn decode_strictly(body: &[u8], media: MediaType, received: usize) -> Result<Decoded, DecodeError> {
-    let decode = || match media {
+    decode_with_budget(received, || match media {
         MediaType::Json => json::decode(body),
         MediaType::Yaml => yaml::decode(body),
         MediaType::Protobuf => {
-            let value = crate::protobuf::decode(body).map_err(DecodeError::Protobuf)?;
+            let value = protobuf::decode(body).map_err(|error| DecodeError::Protobuf(error.to_string()))?;
             Ok(Decoded { value, duplicates: Vec::new() })
         }
         MediaType::Cbor => cbor::decode(body),
-    };
-    budget::with_decode_budget(received, decode).unwrap_or(Err(DecodeError::TooLarge))
+    })
 }
 
 /// Decodes an object in protobuf, returning its `managedFields` separately as raw JSON. Returns `None` if the
 /// body has none, or needs [`decode`] for another reason.
 pub fn decode_protobuf_splitting_managed_fields(body: &[u8]) -> Option<(Decoded, Option<Box<RawValue>>)> {
-    let decode = || crate::protobuf::decode_splitting_managed_fields(body);
-    let (value, managed_fields) = budget::with_decode_budget(body.len(), decode).ok()??;
+    let split = budget::with_decode_budget(body.len(), || protobuf::decode_splitting_managed_fields(body));
+    // A body that exceeds the budget is left to `decode`, which reports that.
+    let Ok(Some((value, managed_fields))) = split else { return None };
     Some((Decoded { value, duplicates: Vec::new() }, Some(managed_fields)))
 }
 
@@ -83,15 +88,20 @@ pub fn yaml_or_json(body: &[u8]) -> Result<Decoded, DecodeError> {
     /// YAML bodies below this size always use the YAML parser, since the JSON parser treats duplicate keys
     /// and numbers differently.
     const JSON_FAST_PATH_MIN_BYTES: usize = 128 * 1024;
-    match (body.len() >= JSON_FAST_PATH_MIN_BYTES).then(|| decode(body, MediaType::Json)) {
-        None | Some(Err(DecodeError::Json(_))) => decode(body, MediaType::Yaml),
-        Some(decoded) => decoded,
+
+    if body.len() < JSON_FAST_PATH_MIN_BYTES {
+        return decode(body, MediaType::Yaml);
+    }
+    match decode(body, MediaType::Json) {
+        Err(DecodeError::Json(_)) => decode(body, MediaType::Yaml),
+        decoded => decoded,
     }
 }
 
+/// Runs a decoder under the memory budget for a body of `length` bytes.
 fn decode_with_budget<T>(
-    body: &[u8],
+    length: usize,
     decode: impl FnOnce() -> Result<T, DecodeError>,
 ) -> Result<T, DecodeError> {
-    budget::with_decode_budget(body.len(), decode).unwrap_or(Err(DecodeError::TooLarge))
+    budget::with_decode_budget(length, decode).unwrap_or(Err(DecodeError::TooLarge))
 }

@@ -18,18 +18,25 @@ pub fn replace_invalid_unicode(json: &[u8]) -> Option<Vec<u8>> {
     let mut at = 0;
     while let Some(offset) = text.get(at..).and_then(|rest| rest.iter().position(|byte| *byte == b'\\')) {
         at += offset;
-        let is_in = |range: RangeInclusive<u16>, at| {
-            escaped_unit(&text, at).is_some_and(|unit| range.contains(&unit))
-        };
-        if is_in(HIGH_SURROGATES, at) && is_in(LOW_SURROGATES, at + ESCAPE_LEN) {
+        let is_high = is_escape_in(&text, at, HIGH_SURROGATES);
+        if is_high && is_escape_in(&text, at + ESCAPE_LEN, LOW_SURROGATES) {
             at += ESCAPE_LEN;
-        } else if is_in(HIGH_SURROGATES, at) || is_in(LOW_SURROGATES, at) {
+        } else if is_high || is_escape_in(&text, at, LOW_SURROGATES) {
             text.to_mut().get_mut(at..at + ESCAPE_LEN)?.copy_from_slice(br"\ufffd");
         }
         // Skip the escaped character too, which may be another backslash.
         at += 2;
     }
-    matches!(text, Cow::Owned(_)).then(|| text.into_owned())
+
+    match text {
+        Cow::Owned(replaced) => Some(replaced),
+        Cow::Borrowed(_) => None,
+    }
+}
+
+/// Whether there is a `\uXXXX` escape at an offset, with a code unit in `range`.
+fn is_escape_in(json: &[u8], at: usize, range: RangeInclusive<u16>) -> bool {
+    escaped_unit(json, at).is_some_and(|unit| range.contains(&unit))
 }
 
 /// Returns the UTF-16 code unit of the `\uXXXX` escape at an offset.

@@ -8,7 +8,7 @@ use parking_lot::RwLock;
 use serde_json::Value;
 
 use super::path_tree::PathTree;
-use super::{FeatureGateSpec, FeatureGateState, FeatureGates, GatedField, parse_gates};
+use super::{FeatureGateSpec, FeatureGateState, FeatureGates, parse_gates};
 use crate::pointer::JsonLookupExt;
 use crate::schema::{self, Definition, Type};
 
@@ -36,33 +36,40 @@ struct GatedFieldPath {
     /// `None` matches every value of a map.
     path: Vec<Option<String>>,
     name: &'static str,
-    holding: Option<&'static str>,
+    /// If set, the feature gate applies to the field only when the field contains this subfield.
+    required_subfield: Option<&'static str>,
     /// The gate's name, if the gate is disabled because the feature is not implemented.
     unimplemented_gate: Option<&'static str>,
 }
 
 impl DisabledFieldDropper {
     pub fn new(gates: &FeatureGates) -> Self {
-        let is_off =
-            |gate: &FeatureGateSpec| gate.state != FeatureGateState::Absent && !gates.is_gate_enabled(gate);
-        Self {
-            disabled_gates: parse_gates(gates.level).into_iter().filter(is_off).collect(),
-            gated_fields: RwLock::default(),
-        }
+        let mut disabled_gates = parse_gates(gates.level);
+        disabled_gates.retain(|gate| gate.state != FeatureGateState::Absent && !gates.is_gate_enabled(gate));
+        Self { disabled_gates, gated_fields: RwLock::default() }
     }
 
     /// Drops from `new` the fields of each disabled gate that `old` does not use. Returns warnings for
     /// features that are not implemented.
     pub fn apply(&self, root: &Definition, new: &mut Value, old: Option<&Value>) -> Vec<String> {
+        let Some(gated) = self.gated_fields(root) else { return Vec::new() };
+        if !gated.all.matches(new) {
+            return Vec::new();
+        }
+
         let mut warnings = Vec::new();
-        let gated = self.gated_fields(root).filter(|gated| gated.all.matches(new));
-        for fields in gated.iter().flat_map(|gated| &gated.by_gate) {
-            let used = |object: &Value| {
-                fields.iter().find(|gated_field| gated_field.is_used_in(object, &gated_field.path))
-            };
-            if let Some(first) = used(new).filter(|_| old.and_then(used).is_none()) {
-                warnings.extend(first.warning());
-                fields.iter().for_each(|gated_field| gated_field.remove(new, &gated_field.path));
+        for fields in &gated.by_gate {
+            let Some(used) = first_used(fields, new) else { continue };
+            // As upstream, an object that already uses a feature may keep using all of its fields.
+            if old.is_some_and(|old| first_used(fields, old).is_some()) {
+                continue;
+            }
+
+            if let Some(warning) = used.warning() {
+                warnings.push(warning);
+            }
+            for field in fields {
+                field.remove(new, &field.path);
             }
         }
         warnings
@@ -81,29 +88,45 @@ impl DisabledFieldDropper {
             found: BTreeMap::new(),
         };
         search.visit_definition(&root);
+
         let mut all = PathTree::default();
-        search.found.values().flatten().for_each(|field| all.insert(field.steps()));
+        for field in search.found.values().flatten() {
+            all.insert(field.steps().into_iter());
+        }
+
         let found = Arc::new(GatedFields { by_gate: search.found.into_values().collect(), all });
         self.gated_fields.write().insert(root.name.clone(), Arc::clone(&found));
         Some(found)
     }
 }
 
+fn first_used<'f>(fields: &'f [GatedFieldPath], object: &Value) -> Option<&'f GatedFieldPath> {
+    fields.iter().find(|field| field.is_used_in(object, &field.path))
+}
+
 impl GatedFieldPath {
-    fn steps(&self) -> impl Iterator<Item = Option<String>> {
-        let names = std::iter::once(self.name).chain(self.holding);
-        self.path.iter().cloned().chain(names.map(|name| Some(name.to_owned())))
+    /// Returns the whole path to the value whose presence means that the field is used.
+    fn steps(&self) -> Vec<Option<String>> {
+        let mut steps = self.path.clone();
+        steps.push(Some(self.name.to_owned()));
+        if let Some(subfield) = self.required_subfield {
+            steps.push(Some(subfield.to_owned()));
+        }
+        steps
     }
 
     fn warning(&self) -> Option<String> {
         let gate = self.unimplemented_gate?;
-        let path = String::from_iter(self.path.iter().flat_map(|step| [step.as_deref().unwrap_or("*"), "."]));
+        let path: String = self.path.iter().flat_map(|step| [step.as_deref().unwrap_or("*"), "."]).collect();
         Some(format!("{path}{}: dropped, the feature {gate} is not implemented", self.name))
     }
 
     fn is_set_on(&self, parent: &Value) -> bool {
-        let holds = |value: &Value, inner| value.field(inner).is_some_and(|inner: &Value| inner != "");
-        parent.field(self.name).is_some_and(|field| self.holding.is_none_or(|inner| holds(field, inner)))
+        let Some(field) = parent.field(self.name) else { return false };
+        match self.required_subfield {
+            Some(subfield) => field.field(subfield).is_some_and(|value| value != ""),
+            None => true,
+        }
     }
 
     fn is_used_in(&self, value: &Value, path: &[Option<String>]) -> bool {
@@ -118,11 +141,20 @@ impl GatedFieldPath {
     fn remove(&self, value: &mut Value, path: &[Option<String>]) {
         let is_here = path.is_empty() && self.is_set_on(value);
         match (value, path) {
-            (Value::Array(list), _) => list.iter_mut().for_each(|element| self.remove(element, path)),
-            (Value::Object(map), []) if is_here => _ = map.remove(self.name),
+            (Value::Array(list), _) => {
+                for element in list {
+                    self.remove(element, path);
+                }
+            }
+            (Value::Object(map), []) if is_here => {
+                map.remove(self.name);
+            }
             (Value::Object(map), [step, rest @ ..]) => {
-                let next = map.iter_mut().filter(|(key, _)| step.as_ref().is_none_or(|name| name == *key));
-                next.for_each(|(_, next)| self.remove(next, rest));
+                for (key, next) in map {
+                    if step.as_ref().is_none_or(|name| name == key) {
+                        self.remove(next, rest);
+                    }
+                }
             }
             _ => {}
         }
@@ -143,17 +175,20 @@ impl<'s> GatedFieldFinder<'s> {
         if self.visiting.contains(&definition.name.as_str()) {
             return;
         }
-        let short = definition.name.trim_start_matches("io.k8s.api.");
+
+        let owner = definition.name.trim_start_matches("io.k8s.api.");
         for gate in self.disabled_gates {
-            let missing = (gate.state == FeatureGateState::Unimplemented).then_some(gate.name);
-            for &GatedField { name, required_subfield: holding, .. } in
-                gate.fields.iter().filter(|field| field.owner == short)
-            {
-                let gated_field =
-                    GatedFieldPath { path: self.path.clone(), name, holding, unimplemented_gate: missing };
-                self.found.entry(gate.name).or_default().push(gated_field);
+            let is_unimplemented = gate.state == FeatureGateState::Unimplemented;
+            for field in gate.fields.iter().filter(|field| field.owner == owner) {
+                self.found.entry(gate.name).or_default().push(GatedFieldPath {
+                    path: self.path.clone(),
+                    name: field.name,
+                    required_subfield: field.required_subfield,
+                    unimplemented_gate: is_unimplemented.then_some(gate.name),
+                });
             }
         }
+
         self.visiting.push(&definition.name);
         // As upstream, a StatefulSet's claim templates are validated whole. Fields are dropped from the claims.
         for property in definition.properties.iter().filter(|it| it.name != "volumeClaimTemplates") {

@@ -49,8 +49,9 @@ impl FeatureGates {
     /// # Errors
     /// Returns [`Error::BadRequest`] if `name` is not in [`FeatureGates::names`].
     pub fn set(&mut self, name: &str, is_on: bool) -> Result<()> {
-        let unknown = || Error::bad_request(format!("unrecognized feature gate: {name}"));
-        let name = self.names().find(|known| *known == name).ok_or_else(unknown)?;
+        let Some(name) = self.names().find(|known| *known == name) else {
+            return Err(Error::bad_request(format!("unrecognized feature gate: {name}")));
+        };
         self.set.insert(name, is_on);
         Ok(())
     }
@@ -70,16 +71,14 @@ impl FeatureGates {
     /// # Errors
     /// Returns [`Error::BadRequest`] if a gate that is GA in that version is disabled.
     pub fn at(self, level: Level) -> Result<Self> {
-        let is_disabled = |gate: &FeatureGateSpec| self.set.get(gate.name) == Some(&false);
-        match parse_gates(level)
-            .into_iter()
-            .find(|gate| gate.state == FeatureGateState::Ga && is_disabled(gate))
-        {
-            Some(FeatureGateSpec { name, .. }) => Err(Error::bad_request(format!(
-                "cannot set feature gate {name} to false, feature is locked to true in {level}"
-            ))),
-            None => Ok(Self { level, ..self }),
+        for FeatureGateSpec { name, state, .. } in parse_gates(level) {
+            if state == FeatureGateState::Ga && self.set.get(name) == Some(&false) {
+                return Err(Error::bad_request(format!(
+                    "cannot set feature gate {name} to false, feature is locked to true in {level}"
+                )));
+            }
         }
+        Ok(Self { level, ..self })
     }
 
     /// Returns the Kubernetes version whose defaults apply.
@@ -128,21 +127,19 @@ fn parse_gates(level: Level) -> Vec<FeatureGateSpec> {
     for line in TABLE.lines().filter(|line| !line.starts_with('#')) {
         let mut words = line.split_whitespace();
         let Some(first) = words.next() else { continue };
-        match gates.last_mut().filter(|_| line.starts_with(' ')) {
-            Some(gate) => {
-                gate.fields.extend(words.next().map(|name| GatedField {
-                    owner: first,
-                    name,
-                    required_subfield: words.next(),
-                }));
-            }
-            None => gates.push(FeatureGateSpec {
-                name: first,
-                state: parse_state(words.nth(level as usize)),
-                fields: Vec::new(),
-            }),
+
+        // An indented line is a field of the gate above it. A gate's line has one state per Kubernetes version.
+        if line.starts_with(' ')
+            && let Some(gate) = gates.last_mut()
+        {
+            let Some(name) = words.next() else { continue };
+            gate.fields.push(GatedField { owner: first, name, required_subfield: words.next() });
+        } else {
+            let state = parse_state(words.nth(level as usize));
+            gates.push(FeatureGateSpec { name: first, state, fields: Vec::new() });
         }
     }
+
     gates.extend(behavior::specs(level));
     gates.sort_by_key(|gate| gate.name);
     gates

@@ -16,7 +16,11 @@ pub(super) struct PathTree {
 
 impl PathTree {
     pub(super) fn insert(&mut self, path: impl Iterator<Item = Option<String>>) {
-        path.fold(self, |tree, step| tree.children.entry(step).or_default()).is_end = true;
+        let mut tree = self;
+        for step in path {
+            tree = tree.children.entry(step).or_default();
+        }
+        tree.is_end = true;
     }
 
     /// Whether `value` has a field at any of the paths.

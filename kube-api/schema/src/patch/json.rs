@@ -25,42 +25,55 @@ const MAX_MOVED: usize = 50_000_000;
 /// [`MAX_OPERATIONS`], [`PatchError::Unprocessable`] if an operation fails or the copies or the result exceed
 /// 3 MiB, and [`PatchError::TooDeep`] if an operation nests a value deeper than 120 levels.
 pub fn json_patch(target: &mut Value, patch: &[u8]) -> Result<(), PatchError> {
-    let operations: Vec<Value> = crate::json_reader::decode_embedded_json(patch)
-        .and_then(|patch| match patch {
-            Value::Array(operations) => Ok(operations),
-            Value::Null => Ok(Vec::new()),
-            other => serde_json::from_value(other),
-        })
-        .map_err(|e| PatchError::Malformed(format!("error decoding patch: {e}")))?;
+    let operations = decode_operations(patch).map_err(decoding_error)?;
     if operations.len() > MAX_OPERATIONS {
         return Err(PatchError::TooMany { max: MAX_OPERATIONS, got: operations.len() });
     }
+
     let mut result = target.clone();
     let mut cost = JsonPatchCost::default();
     for operation in operations {
-        let operation: &PatchOperation = &serde_json::from_value(normalize_operation(&result, operation))
-            .map_err(|e| PatchError::Malformed(format!("error decoding patch: {e}")))?;
-        cost.charge(&result, operation)?;
-        if let PatchOperation::Test(test) = operation {
-            if !passes_test(&result, test) {
-                let message = format!("testing value {} failed: test failed", test.path);
-                return Err(PatchError::Unprocessable(message));
-            }
-            continue;
-        }
-        if matches!(operation, PatchOperation::Move(operation) if operation.from.is_root()) {
-            return Err(unprocessable("the whole document cannot be moved"));
-        }
-        // No rollback is needed: on failure, the working copy is discarded.
-        json_patch::patch_unsafe(&mut result, std::slice::from_ref(operation))
-            .map_err(|e| operation_error(operation, &e))?;
+        // The standard form of an operation depends on what the earlier ones made of the document.
+        let operation = normalize_operation(&result, operation);
+        let operation: PatchOperation = serde_json::from_value(operation).map_err(decoding_error)?;
+        cost.charge(&result, &operation)?;
+        apply_operation(&mut result, &operation)?;
     }
+
     let size = estimated_size(&result);
     if size > MAX_BYTES {
         return Err(unprocessable(format_args!("the result has {size} bytes, more than {MAX_BYTES}")));
     }
     *target = result;
     Ok(())
+}
+
+fn decode_operations(patch: &[u8]) -> serde_json::Result<Vec<Value>> {
+    match crate::json_reader::decode_embedded_json(patch)? {
+        Value::Array(operations) => Ok(operations),
+        Value::Null => Ok(Vec::new()),
+        // This fails, with serde's description of the wrong type.
+        other => serde_json::from_value(other),
+    }
+}
+
+fn apply_operation(document: &mut Value, operation: &PatchOperation) -> Result<(), PatchError> {
+    match operation {
+        PatchOperation::Test(test) if passes_test(document, test) => Ok(()),
+        PatchOperation::Test(test) => {
+            Err(PatchError::Unprocessable(format!("testing value {} failed: test failed", test.path)))
+        }
+        PatchOperation::Move(operation) if operation.from.is_root() => {
+            Err(unprocessable("the whole document cannot be moved"))
+        }
+        // No rollback is needed: on failure, the working copy is discarded.
+        _ => json_patch::patch_unsafe(document, std::slice::from_ref(operation))
+            .map_err(|error| operation_error(operation, &error)),
+    }
+}
+
+fn decoding_error(error: serde_json::Error) -> PatchError {
+    PatchError::Malformed(format!("error decoding patch: {error}"))
 }
 
 fn unprocessable(reason: impl std::fmt::Display) -> PatchError {
@@ -111,27 +124,36 @@ fn inserted_size(document: &Value, operation: &PatchOperation) -> Option<usize> 
         PatchOperation::Move(from) => document.pointer(from.from.as_str()),
         _ => None,
     };
+    let Some(value) = value else { return Some(0) };
+
     let depth = operation.path().as_str().matches('/').count();
-    value.map_or(Some(0), |value| (depth + value_depth(value) <= MAX_DEPTH).then(|| estimated_size(value)))
+    if depth + value_depth(value) > MAX_DEPTH {
+        return None;
+    }
+    Some(estimated_size(value))
 }
 
 /// Returns the number of array elements that an operation shifts by inserting or removing.
 fn shifted_elements(document: &Value, operation: &PatchOperation) -> usize {
-    let elements_after = |path: &str| {
-        let (parent, index) = path.rsplit_once('/')?;
-        // The index `-` means the end of the array, so nothing shifts.
-        document.pointer(parent)?.as_array()?.len().checked_sub(index.parse().ok()?)
-    };
-    let elements_after = |path: &str| elements_after(path).unwrap_or_default();
     match operation {
         PatchOperation::Move(operation) => {
-            elements_after(operation.from.as_str()) + elements_after(operation.path.as_str())
+            elements_from(document, operation.from.as_str())
+                + elements_from(document, operation.path.as_str())
         }
         PatchOperation::Add(_) | PatchOperation::Remove(_) | PatchOperation::Copy(_) => {
-            elements_after(operation.path().as_str())
+            elements_from(document, operation.path().as_str())
         }
         _ => 0,
     }
+}
+
+/// Returns the number of array elements from `path` to the end of its array, or 0 if it is not in an array.
+fn elements_from(document: &Value, path: &str) -> usize {
+    let Some((parent, index)) = path.rsplit_once('/') else { return 0 };
+    let Some(Value::Array(items)) = document.pointer(parent) else { return 0 };
+    // The index `-` means the end of the array, so nothing shifts.
+    let Ok(index) = index.parse::<usize>() else { return 0 };
+    items.len().saturating_sub(index)
 }
 
 /// Estimates the size of a value as JSON, in bytes.

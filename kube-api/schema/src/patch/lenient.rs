@@ -14,8 +14,10 @@ pub(super) fn normalize_operation(document: &Value, mut operation: Value) -> Val
     match (document.pointer(parent), last.parse::<isize>()) {
         (Some(Value::Object(_)), _) if operation["op"] == "replace" => operation["op"] = "add".into(),
         (Some(Value::Array(items)), Ok(back @ ..0)) => {
-            if let Some(at) = (items.len() + usize::from(operation["op"] == "add")).checked_add_signed(back) {
-                operation["path"] = format!("{parent}/{at}").into();
+            // An `add` counts from the end of the grown list, so that -1 appends.
+            let length = if operation["op"] == "add" { items.len() + 1 } else { items.len() };
+            if let Some(index) = length.checked_add_signed(back) {
+                operation["path"] = format!("{parent}/{index}").into();
             }
         }
         _ => {}

@@ -96,6 +96,7 @@ fn merge_object(
         if let Some(list) = key.strip_prefix(DELETE_FROM_LIST_PREFIX) {
             delete_primitives(target, list, value)?;
         } else if let Some(list) = key.strip_prefix(SET_ELEMENT_ORDER_PREFIX) {
+            // Merging a list applies its order, so a patch that only reorders merges an empty list.
             if !patch.contains_key(list) {
                 merge_field(target, list, &Value::Array(Vec::new()), patch, merge_schema)?;
             }
@@ -112,12 +113,14 @@ fn retain_keys(target: &mut JsonObject, patch: &JsonObject) -> Result<(), PatchE
         return Err(malformed(INVALID_RETAIN_KEYS.to_owned()));
     };
     let keys: HashSet<&str> = keys.iter().filter_map(Value::as_str).collect();
-    let is_unlisted = |(key, value): (&String, &Value)| {
-        !key.starts_with('$') && !value.is_null() && !keys.contains(key.as_str())
-    };
-    if patch.iter().any(is_unlisted) {
-        return Err(malformed(INVALID_RETAIN_KEYS.to_owned()));
+
+    // A patch contradicts itself if it sets a field that it does not retain.
+    for (key, value) in patch {
+        if !key.starts_with('$') && !value.is_null() && !keys.contains(key.as_str()) {
+            return Err(malformed(INVALID_RETAIN_KEYS.to_owned()));
+        }
     }
+
     target.retain(|key, _| keys.contains(key.as_str()));
     Ok(())
 }
@@ -195,9 +198,15 @@ fn merge_list(
         Some(key) => merge_keyed(&mut items, patch, key, item_merge_schema(schema))?,
         None => {
             let mut seen: HashSet<Value> = items.iter().cloned().collect();
-            items.extend(patch.iter().filter(|v| !v.is_null() && seen.insert((*v).clone())).cloned());
+            for value in patch.iter().filter(|value| !value.is_null()) {
+                if seen.insert(value.clone()) {
+                    items.push(value.clone());
+                }
+            }
         }
     }
+
+    // Without a `$setElementOrder` directive, the patch's own elements give the order.
     let order = match order {
         None => patch,
         Some(Value::Array(order)) if matches_element_order(patch, order, key) => order,
@@ -227,11 +236,11 @@ fn merge_keyed(
     key: &str,
     merge_schema: MergeSchema<'_>,
 ) -> Result<(), PatchError> {
-    let replaces = |item: &Value| item.get(DIRECTIVE).is_some_and(|d| d == "replace");
-    if patch.iter().any(replaces) {
-        *items = patch.iter().filter(|i| !is_bare_replace(i)).map(strip_directives).collect();
+    if patch.iter().any(|item| item[DIRECTIVE] == "replace") {
+        *items = patch.iter().filter(|item| !is_bare_replace(item)).map(strip_directives).collect();
         return Ok(());
     }
+
     let mut elements = MergeKeyIndexedList::new(std::mem::take(items), key);
     for element in patch {
         let Value::Object(element) = element else {
@@ -317,11 +326,31 @@ fn first_positions(list: &[Value], key: Option<&str>) -> HashMap<Value, usize> {
 
 /// Returns whether the patch's elements, except directives, all appear in `order` and in that order.
 fn matches_element_order(patch: &[Value], order: &[Value], key: Option<&str>) -> bool {
-    let mut order = order.iter();
-    let mut staying = patch.iter().filter(|item| item.get(DIRECTIVE).is_none());
-    patch.is_empty()
-        || order.len() == 0
-        || staying.all(|item| order.any(|next| element_key(next, key) == element_key(item, key)))
+    if order.is_empty() {
+        return true;
+    }
+
+    // Each search continues where the previous one stopped.
+    let mut remaining = order.iter();
+    let mut elements = patch.iter().filter(|item| item.get(DIRECTIVE).is_none());
+    elements.all(|item| remaining.any(|next| element_key(next, key) == element_key(item, key)))
+}
+
+/// An element of a merged list that is being sorted.
+struct MergedElement {
+    value: Value,
+    /// The element's index before the merge, or `None` if it is new.
+    old_index: Option<usize>,
+}
+
+impl MergedElement {
+    /// Whether both elements existed before the merge, and this one came first.
+    fn preceded(&self, other: &Self) -> bool {
+        match (self.old_index, other.old_index) {
+            (Some(index), Some(other_index)) => index < other_index,
+            _ => false,
+        }
+    }
 }
 
 fn element_key(item: &Value, key: Option<&str>) -> Value {
@@ -342,26 +371,25 @@ fn apply_element_order(
     let ranks = first_positions(order, key);
     let mut listed = Vec::new();
     let mut others = Vec::new();
-    for item in items {
-        let id = element_key(&item, key);
-        let rank = ranks.get(&id).copied();
-        let position = before.get(&id).copied();
-        match rank {
-            Some(rank) => listed.push((rank, position, item)),
-            None => others.push((position, item)),
+    for value in items {
+        let id = element_key(&value, key);
+        let element = MergedElement { value, old_index: before.get(&id).copied() };
+        match ranks.get(&id) {
+            Some(&rank) => listed.push((rank, element)),
+            None => others.push(element),
         }
     }
-    listed.sort_by_key(|(rank, ..)| *rank);
+    listed.sort_by_key(|(rank, _)| *rank);
+
     let mut arranged = Vec::with_capacity(listed.len() + others.len());
     let mut others = others.into_iter().peekable();
-    for (_, position, item) in listed {
-        let is_earlier = |other: &(Option<usize>, Value)| other.0.zip(position).is_some_and(|(a, b)| a < b);
-        while let Some((_, other)) = others.next_if(is_earlier) {
-            arranged.push(other);
+    for (_, element) in listed {
+        while let Some(other) = others.next_if(|other| other.preceded(&element)) {
+            arranged.push(other.value);
         }
-        arranged.push(item);
+        arranged.push(element.value);
     }
-    arranged.extend(others.map(|(_, item)| item));
+    arranged.extend(others.map(|other| other.value));
     arranged
 }
 
@@ -375,12 +403,13 @@ fn strip_directives(value: &Value) -> Value {
 }
 
 fn without_directives(map: &JsonObject) -> JsonObject {
-    let kept = map.iter().filter(|(key, value)| {
-        !(*key == DIRECTIVE
-            || *key == RETAIN_KEYS
-            || key.starts_with(SET_ELEMENT_ORDER_PREFIX)
-            || key.starts_with(DELETE_FROM_LIST_PREFIX)
-            || value.is_null())
-    });
+    let kept = map.iter().filter(|(key, value)| !is_directive(key) && !value.is_null());
     kept.map(|(key, value)| (key.clone(), strip_directives(value))).collect()
+}
+
+fn is_directive(key: &str) -> bool {
+    key == DIRECTIVE
+        || key == RETAIN_KEYS
+        || key.starts_with(SET_ELEMENT_ORDER_PREFIX)
+        || key.starts_with(DELETE_FROM_LIST_PREFIX)
 }

@@ -87,12 +87,14 @@ impl FieldOrder {
     }
 
     fn of_kind(object: &Map<String, Value>) -> Self {
-        let text = |key: &str| object.get(key).and_then(Value::as_str).unwrap_or_default();
-        match (text("apiVersion"), text("kind")) {
-            ("meta.k8s.io/v1" | "meta.k8s.io/v1beta1", "Table") => TABLE,
-            (version, kind) => {
-                table::message_for_kind(version, kind).map(Source::Message).map_or(CUSTOM_RESOURCE, Self)
-            }
+        let (version, kind) = super::envelope::type_meta(object);
+        if kind == "Table" && matches!(version, "meta.k8s.io/v1" | "meta.k8s.io/v1beta1") {
+            return TABLE;
+        }
+
+        match table::message_for_kind(version, kind) {
+            Some(message) => Self(Source::Message(message)),
+            None => CUSTOM_RESOURCE,
         }
     }
 
@@ -121,10 +123,13 @@ impl fmt::Debug for FieldOrder {
 pub(super) fn json_fields(message: &MessageDescriptor) -> Vec<OrderedField> {
     let prefix = format!("{}.{} ", message.package, message.name());
     let exception = EXCEPTIONS.lines().find_map(|line| line.strip_prefix(&prefix)).unwrap_or_default();
-    let position = |number: u32| exception.split(' ').position(|listed| listed.parse() == Ok(number));
 
-    let mut fields = Vec::from_iter(message.fields());
-    fields.sort_by_cached_key(|field| position(field.number).unwrap_or(usize::MAX));
+    // The sort is stable, so the fields that an exception does not list stay in the order of their numbers.
+    let mut fields: Vec<_> = message.fields().iter().collect();
+    fields.sort_by_cached_key(|field| {
+        let position = exception.split(' ').position(|listed| listed.parse() == Ok(field.number));
+        position.unwrap_or(usize::MAX)
+    });
 
     let mut ordered = if message.is_kind { vec![KIND, API_VERSION] } else { Vec::new() };
     for field in fields {

@@ -4,12 +4,17 @@
 use serde_json::Map;
 
 use super::envelope::{self, OBJECT_FIELD, SUFFIX};
+use super::special::WRAPPED_FIELD;
 use super::table::{self, MessageDescriptor};
 use super::transcode::{JsonScanner, transcode};
 use super::wire::{ReverseWriter, WireBuffer, delimited_length};
 use super::write;
 use crate::list_item::ChunkedListItem;
 use crate::nesting;
+
+/// The field numbers of a `WatchEvent`.
+const EVENT_TYPE_FIELD: u32 = 1;
+const EVENT_OBJECT_FIELD: u32 = 2;
 
 /// Encodes objects of one kind as *items*: the message with a tag and a length prefix. The `items` of a list and
 /// the object in an envelope have the same field number, so an item serves as either.
@@ -21,7 +26,12 @@ impl ProtobufItemEncoder {
     /// accepts an object of any kind.
     pub fn encode(self, json: &[u8]) -> Option<Vec<u8>> {
         let mut out = Vec::with_capacity(json.len());
-        transcode(&mut out, OBJECT_FIELD, self.0, json).map(|()| out).or_else(|| self.parse_and_encode(json))
+        if transcode(&mut out, OBJECT_FIELD, self.0, json).is_some() {
+            return Some(out);
+        }
+
+        // The transcoder also gives up on JSON that is valid but unusual.
+        self.parse_and_encode(json)
     }
 
     pub(super) fn parse_and_encode(self, json: &[u8]) -> Option<Vec<u8>> {
@@ -78,9 +88,11 @@ fn start_watch_event(name: &str, object_length: usize) -> Vec<u8> {
     let length = delimited_length(name.len()) + delimited_length(delimited_length(object_length));
     let mut out = Vec::with_capacity(size_of::<u32>() + length);
     out.extend(u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes());
-    out.put_bytes(1, name.as_bytes());
-    out.put_header(2, delimited_length(object_length));
-    out.put_header(1, object_length);
+
+    // A `WatchEvent` has a type and a `RawExtension`, whose only field holds the object.
+    out.put_bytes(EVENT_TYPE_FIELD, name.as_bytes());
+    out.put_header(EVENT_OBJECT_FIELD, delimited_length(object_length));
+    out.put_header(WRAPPED_FIELD, object_length);
     out
 }
 
@@ -94,11 +106,15 @@ pub fn is_stored_secret(json: &[u8]) -> bool {
 /// Returns `None` for other documents, which do not start with `kind` and `apiVersion`.
 pub fn encode_stored(json: &[u8]) -> Option<Vec<u8>> {
     let mut head = JsonScanner::new(json);
-    let kind = head.literal(b"{\"kind\":").and_then(|()| head.string())?;
-    let version = head.literal(b",\"apiVersion\":").and_then(|()| head.string())?;
+    head.literal(b"{\"kind\":")?;
+    let kind = head.string()?;
+    head.literal(b",\"apiVersion\":")?;
+    let version = head.string()?;
+
     let version = std::str::from_utf8(&version).ok()?;
     let kind = std::str::from_utf8(&kind).ok()?;
     let message = table::message_for_kind(version, kind)?;
+
     let mut out = envelope::prefix(version, kind);
     out.reserve(json.len());
     transcode(&mut out, OBJECT_FIELD, message, json)?;

@@ -27,7 +27,7 @@ impl ProtobufListEncoder {
     /// Creates an encoder for a list with the non-item fields `fields`. Returns `None` if its kind has no
     /// protobuf message.
     pub fn new(fields: &Value) -> Option<Self> {
-        let (version, kind) = type_meta(fields);
+        let (version, kind) = envelope::type_meta(fields.as_object()?);
         let list_message = table::message_for_kind(version, kind)?;
         let ProtobufFieldType::List(item) = &list_message.field(ITEMS)?.ty else { return None };
         let ProtobufFieldType::Message(item) = **item else { return None };
@@ -36,18 +36,15 @@ impl ProtobufListEncoder {
 
     /// Encodes the bytes that precede the items, whose combined size is `items` bytes.
     pub fn encode_head(self, fields: &Value, items: u64) -> Vec<u8> {
-        let (version, kind) = type_meta(fields);
         let empty = Map::new();
+        let fields = fields.as_object().unwrap_or(&empty);
+        let (version, kind) = envelope::type_meta(fields);
+
         let mut out = ReverseWriter::default();
         out.nested_with_extra_len(envelope::OBJECT_FIELD, items, |out| {
-            write::encode_message(out, self.list_message, fields.as_object().unwrap_or(&empty));
+            write::encode_message(out, self.list_message, fields);
         });
         out.raw(&envelope::prefix(version, kind));
         out.finish()
     }
-}
-
-fn type_meta(fields: &Value) -> (&str, &str) {
-    let text = |key: &str| fields.get(key).and_then(Value::as_str).unwrap_or_default();
-    (text("apiVersion"), text("kind"))
 }

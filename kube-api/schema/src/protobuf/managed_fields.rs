@@ -31,28 +31,39 @@ enum EntryMember<'b> {
 pub(crate) fn decode_splitting_managed_fields(body: &[u8]) -> Option<(Value, Box<RawValue>)> {
     let ProtobufEnvelope { version, kind, raw } = parse_envelope(body.strip_prefix(MAGIC)?)?;
     let message = table::message_for_kind(version, kind)?;
+
+    // In the order of field numbers, `metadata` starts the object, and `managedFields` ends `metadata`.
     let mut rest = WireReader(raw);
     let (METADATA, WireValue::Bytes(metadata)) = rest.next()?? else { return None };
     let meta_message = field_message(message, METADATA).filter(|message| message.name() == "ObjectMeta")?;
     let (metadata, entries) = split_before(metadata, MANAGED_FIELDS)?;
     let managed_fields = entries_to_json(entries, field_message(meta_message, MANAGED_FIELDS)?)?;
+
     let mut object = decode_map(rest.0, message)?;
-    if object.insert("metadata".to_owned(), decode_map(metadata, meta_message)?.into()).is_some() {
+    let metadata = decode_map(metadata, meta_message)?;
+    let duplicate = object.insert("metadata".to_owned(), metadata.into());
+    if duplicate.is_some() {
         return None;
     }
+
     object.insert("apiVersion".to_owned(), version.into());
     object.insert("kind".to_owned(), kind.into());
     Some((object.into(), managed_fields))
 }
 
 fn entries_to_json(entries: &[u8], message: &MessageDescriptor) -> Option<Box<RawValue>> {
-    let decode = |(at, field)| match field {
-        Some((MANAGED_FIELDS, WireValue::Bytes(entry))) if at < MAX_ENTRIES => decode_entry(entry, message),
-        _ => None,
-    };
-    to_raw_value(&WireReader(entries).enumerate().map(decode).collect::<Option<Vec<_>>>()?).ok()
+    let mut decoded = Vec::new();
+    for field in WireReader(entries) {
+        let (MANAGED_FIELDS, WireValue::Bytes(entry)) = field? else { return None };
+        if decoded.len() == MAX_ENTRIES {
+            return None;
+        }
+        decoded.push(decode_entry(entry, message)?);
+    }
+    to_raw_value(&decoded).ok()
 }
 
+/// Decodes an entry except for its `fieldsV1`, which is JSON text in protobuf too.
 fn decode_entry<'b>(
     entry: &'b [u8],
     message: &MessageDescriptor,
@@ -61,24 +72,33 @@ fn decode_entry<'b>(
     let mut after = WireReader(rest);
     let (_, WireValue::Bytes(fields)) = after.next()?? else { return None };
     let fields = first_field_bytes(fields).filter(|json| json.starts_with(b"{"))?;
-    let members = decode_map(&[before, after.0].concat(), message)?.into_iter();
-    let mut members = BTreeMap::from_iter(members.map(|(name, value)| (name, EntryMember::Decoded(value))));
+
+    let others = decode_map(&[before, after.0].concat(), message)?;
+    let mut members: BTreeMap<_, _> =
+        others.into_iter().map(|(name, value)| (name, EntryMember::Decoded(value))).collect();
+
     let fields = EntryMember::Raw(serde_json::from_slice(fields).ok()?);
-    members.insert("fieldsV1".to_owned(), fields).is_none().then_some(members)
+    let duplicate = members.insert("fieldsV1".to_owned(), fields);
+    if duplicate.is_some() {
+        return None;
+    }
+    Some(members)
 }
 
 fn decode_map(bytes: &[u8], message: &MessageDescriptor) -> Option<Map<String, Value>> {
     let mut map = Map::new();
-    decode_message(bytes, message, &mut map, MAX_DEPTH - 1).map(|()| map)
+    decode_message(bytes, message, &mut map, MAX_DEPTH - 1)?;
+    Some(map)
 }
 
 /// Splits a message before the first field with this number.
 fn split_before(message: &[u8], number: u32) -> Option<(&[u8], &[u8])> {
     let mut reader = WireReader(message);
     loop {
-        let at = message.len() - reader.0.len();
-        if reader.next()??.0 == number {
-            return message.split_at_checked(at);
+        let offset = message.len() - reader.0.len();
+        let (found, _) = reader.next()??;
+        if found == number {
+            return message.split_at_checked(offset);
         }
     }
 }

@@ -26,7 +26,7 @@ mod tests;
 #[cfg(test)]
 mod upstream_tests;
 
-pub use envelope::{ApiVersionAliasFn, decode, decode_as, encode};
+pub use envelope::{ApiVersionAliasFn, ProtobufError, decode, decode_as, encode};
 pub use field_order::FieldOrder;
 pub use item::{
     ProtobufEventEncoder, ProtobufItemEncoder, encode_stored, encode_watch_event, is_stored_secret,

@@ -5,9 +5,11 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value};
 
-use super::special::{first_field_bytes, read_int_or_string, read_strings, read_time};
+use super::special::{
+    TimePrecision, WRAPPED_FIELD, first_field_bytes, read_int_or_string, read_strings, read_time,
+};
 use super::table::{FieldDescriptor, FieldPresence, MessageDescriptor, ProtobufFieldType, SchemaUnion};
-use super::wire::{WireReader, WireValue};
+use super::wire::{MAP_KEY_FIELD, MAP_VALUE_FIELD, WireReader, WireValue};
 use crate::budget::{MemoryCost, spend};
 
 /// Decodes a message's fields into `out`. `depth` is the remaining nesting depth.
@@ -26,7 +28,7 @@ pub(super) fn decode_message(
             (ProtobufFieldType::Message(inner), WireValue::Bytes(bytes))
                 if field.presence == FieldPresence::Inline =>
             {
-                self::decode_message(bytes, inner, out, depth)?;
+                decode_message(bytes, inner, out, depth)?;
             }
             (ProtobufFieldType::List(item), wire) => {
                 let list = out.entry(field.name).or_insert_with(|| Value::Array(Vec::new()));
@@ -98,8 +100,8 @@ fn decode_map_entry(ty: &ProtobufFieldType, bytes: &[u8], depth: usize) -> Optio
     let mut value = WireValue::Bytes(&[]);
     for field in WireReader(bytes) {
         match field? {
-            (1, WireValue::Bytes(text)) => key = decode_string(text)?,
-            (2, wire) => value = wire,
+            (MAP_KEY_FIELD, WireValue::Bytes(text)) => key = decode_string(text)?,
+            (MAP_VALUE_FIELD, wire) => value = wire,
             _ => {}
         }
     }
@@ -136,17 +138,15 @@ fn decode_length_delimited(ty: &ProtobufFieldType, bytes: &[u8], depth: usize) -
             text => decode_string(text)?.into(),
         },
         ProtobufFieldType::IntOrString => read_int_or_string(bytes)?,
-        ProtobufFieldType::Time => read_time(bytes, false)?,
-        ProtobufFieldType::MicroTime => read_time(bytes, true)?,
+        ProtobufFieldType::Time => read_time(bytes, TimePrecision::Seconds)?,
+        ProtobufFieldType::MicroTime => read_time(bytes, TimePrecision::Micros)?,
         ProtobufFieldType::Json => match first_field_bytes(bytes)? {
             [] => Value::Null,
             json => crate::json_reader::decode_embedded_json(json).ok()?,
         },
-        ProtobufFieldType::Strings => Value::Array(read_strings(bytes, 1)?),
+        ProtobufFieldType::Strings => Value::Array(read_strings(bytes, WRAPPED_FIELD)?),
         ProtobufFieldType::Message(inner) => decode_object(inner, bytes, depth)?,
-        ProtobufFieldType::SchemaUnion(either, schema) => {
-            self::decode_schema_union(*either, schema, bytes, depth)?
-        }
+        ProtobufFieldType::SchemaUnion(either, schema) => decode_schema_union(*either, schema, bytes, depth)?,
         ProtobufFieldType::Bool
         | ProtobufFieldType::Int
         | ProtobufFieldType::Double
@@ -163,6 +163,8 @@ fn decode_object(inner: &MessageDescriptor, bytes: &[u8], depth: usize) -> Optio
     Some(Value::Object(map))
 }
 
+/// Decodes a union of a schema and another type. `JSONSchemaPropsOrBool` has the boolean in field 1 and the
+/// schema in field 2. The other unions have the schema in field 1 and their list in field 2.
 fn decode_schema_union(
     either: SchemaUnion,
     schema: &MessageDescriptor,

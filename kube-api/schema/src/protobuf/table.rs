@@ -132,13 +132,13 @@ pub(super) fn find_message(package: &str, name: &str) -> Option<&'static Message
 /// Finds the top-level message of a kind.
 pub(super) fn message_for_kind(api_version: &str, kind: &str) -> Option<&'static MessageDescriptor> {
     let package = TABLE.packages.get(api_version).copied();
-    let own = package.and_then(|package| find_message(package, kind));
-    let meta = || {
-        matches!(api_version, "" | "v1" | "meta.k8s.io/v1")
-            .then(|| find_message(META_PACKAGE, kind))
-            .flatten()
-    };
-    own.or_else(meta).filter(|message| message.is_kind)
+    let mut message = package.and_then(|package| find_message(package, kind));
+
+    // Kinds such as `Status` are in the meta package, although their `apiVersion` is `v1`.
+    if message.is_none() && matches!(api_version, "" | "v1" | "meta.k8s.io/v1") {
+        message = find_message(META_PACKAGE, kind);
+    }
+    message.filter(|message| message.is_kind)
 }
 
 #[cfg(test)]
@@ -159,7 +159,7 @@ impl MessageDescriptor {
     /// Returns the fields, sorted by field number.
     pub(super) fn fields(&self) -> &[FieldDescriptor] {
         self.fields.get_or_init(|| {
-            self.field_specs.split_whitespace().filter_map(|word| field(self.package, word)).collect()
+            self.field_specs.split_whitespace().filter_map(|word| parse_field(self.package, word)).collect()
         })
     }
 
@@ -180,27 +180,37 @@ impl MessageDescriptor {
     }
 }
 
-fn field(package: &'static str, word: &'static str) -> Option<FieldDescriptor> {
+/// Parses a field such as `3*replicas/i@36-37`: its number, a mark for its presence, its JSON name, and
+/// optionally its type and its minor versions.
+fn parse_field(package: &'static str, word: &'static str) -> Option<FieldDescriptor> {
     let (word, minors) = word.split_once('@').unwrap_or((word, ""));
-    let minors =
-        minors.split_once('-').and_then(|(first, last)| Some(first.parse().ok()?..=last.parse().ok()?));
-    let at = word.find([':', '+', '*', '>'])?;
-    let (number, rest) = word.split_at(at);
+    let (number, rest) = word.split_at(word.find([':', '+', '*', '>'])?);
     let (mark, rest) = rest.split_at(1);
-    let mark = match mark {
+    let presence = match mark {
         ":" => FieldPresence::OmitEmpty,
         "+" => FieldPresence::Always,
         "*" => FieldPresence::Pointer,
         _ => FieldPresence::Inline,
     };
+
+    // The table omits the type of a string.
     let (name, ty) = rest.split_once('/').unwrap_or((rest, "s"));
     Some(FieldDescriptor {
         number: number.parse().ok()?,
-        presence: mark,
+        presence,
         name,
         ty: parse_type(package, ty)?,
-        minors,
+        minors: parse_minors(minors),
     })
+}
+
+fn parse_minors(text: &str) -> Option<RangeInclusive<u8>> {
+    let (first, last) = text.split_once('-')?;
+    Some(first.parse().ok()?..=last.parse().ok()?)
+}
+
+fn schema_union(package: &str, alternative: SchemaUnion) -> Option<ProtobufFieldType> {
+    Some(ProtobufFieldType::SchemaUnion(alternative, find_message(package, "JSONSchemaProps")?))
 }
 
 fn parse_type(package: &'static str, text: &'static str) -> Option<ProtobufFieldType> {
@@ -210,8 +220,7 @@ fn parse_type(package: &'static str, text: &'static str) -> Option<ProtobufField
     if let Some(item) = text.strip_prefix('{') {
         return Some(ProtobufFieldType::Map(Box::new(parse_type(package, item)?)));
     }
-    let either =
-        |either| Some(ProtobufFieldType::SchemaUnion(either, find_message(package, "JSONSchemaProps")?));
+
     Some(match text {
         "s" => ProtobufFieldType::String,
         "b" => ProtobufFieldType::Bool,
@@ -224,9 +233,9 @@ fn parse_type(package: &'static str, text: &'static str) -> Option<ProtobufField
         "u" => ProtobufFieldType::MicroTime,
         "j" => ProtobufFieldType::Json,
         "w" => ProtobufFieldType::Strings,
-        "a" => return either(SchemaUnion::Schemas),
-        "o" => return either(SchemaUnion::Bool),
-        "p" => return either(SchemaUnion::Strings),
+        "a" => schema_union(package, SchemaUnion::Schemas)?,
+        "o" => schema_union(package, SchemaUnion::Bool)?,
+        "p" => schema_union(package, SchemaUnion::Strings)?,
         name => ProtobufFieldType::Message(find_message(package, name)?),
     })
 }

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::envelope::{ApiVersionAliasFn, MAGIC, ProtobufEnvelope, parse_envelope};
 use super::table::{self, FieldPresence, MessageDescriptor, ProtobufFieldType};
-use super::wire::{WireReader, WireValue};
+use super::wire::{MAP_VALUE_FIELD, WireReader, WireValue};
 use crate::Level;
 
 /// The maximum depth to which an unknown field is searched for non-zero values.
@@ -19,22 +19,15 @@ pub fn unknown_field(level: Level, body: &[u8], alias: ApiVersionAliasFn) -> Opt
 
 /// Describes the first field of a JSON object that the given Kubernetes version lacks.
 pub fn unknown_json_field(level: Level, object: &Value) -> Option<String> {
-    find_in_json(
-        level,
-        object,
-        &ProtobufFieldType::Message(table::message_for_kind(
-            object["apiVersion"].as_str()?,
-            object["kind"].as_str()?,
-        )?),
-    )
+    let message = table::message_for_kind(object["apiVersion"].as_str()?, object["kind"].as_str()?)?;
+    find_in_json(level, object, &ProtobufFieldType::Message(message))
 }
 
 fn find_in_message(level: Level, bytes: &[u8], message: &MessageDescriptor) -> Option<String> {
-    WireReader(bytes).flatten().find_map(|(number, wire)| {
-        match message.field(number).filter(|it| it.exists_at(level)) {
-            Some(field) => find_in_wire_value(level, wire, &field.ty),
-            None => (!is_zero(wire, MAX_DEPTH)).then(|| format!("field {number} of {}", message.name())),
-        }
+    WireReader(bytes).flatten().find_map(|(number, wire)| match message.field(number) {
+        Some(field) if field.exists_at(level) => find_in_wire_value(level, wire, &field.ty),
+        _ if is_zero(wire, MAX_DEPTH) => None,
+        _ => Some(format!("field {number} of {}", message.name())),
     })
 }
 
@@ -43,7 +36,8 @@ fn find_in_wire_value(level: Level, wire: WireValue<'_>, ty: &ProtobufFieldType)
         (ProtobufFieldType::Message(inner), WireValue::Bytes(bytes)) => find_in_message(level, bytes, inner),
         (ProtobufFieldType::List(item), wire) => find_in_wire_value(level, wire, item),
         (ProtobufFieldType::Map(item), WireValue::Bytes(entry)) => {
-            find_in_wire_value(level, WireReader(entry).flatten().find(|(number, _)| *number == 2)?.1, item)
+            let (_, value) = WireReader(entry).flatten().find(|(number, _)| *number == MAP_VALUE_FIELD)?;
+            find_in_wire_value(level, value, item)
         }
         _ => None,
     }
@@ -81,6 +75,7 @@ fn find_in_json(level: Level, value: &Value, ty: &ProtobufFieldType) -> Option<S
 fn field_type<'m>(level: Level, message: &'m MessageDescriptor, key: &str) -> Option<&'m ProtobufFieldType> {
     message.fields().iter().find_map(|field| match (&field.ty, field.presence) {
         (ProtobufFieldType::Message(inner), FieldPresence::Inline) => field_type(level, inner, key),
-        (ty, _) => (field.name == key && field.exists_at(level)).then_some(ty),
+        (ty, _) if field.name == key && field.exists_at(level) => Some(ty),
+        _ => None,
     })
 }

@@ -1,5 +1,19 @@
 //! The protobuf wire format: varints, fixed-width numbers and length-delimited fields.
 
+/// A tag is a field number, followed by this many bits for the wire type.
+const WIRE_TYPE_BITS: u32 = 3;
+const WIRE_TYPE_MASK: u64 = (1 << WIRE_TYPE_BITS) - 1;
+
+/// The wire types.
+const VARINT: u32 = 0;
+const FIXED_64: u32 = 1;
+const LENGTH_DELIMITED: u32 = 2;
+const FIXED_32: u32 = 5;
+
+/// The field numbers of a map entry.
+pub(super) const MAP_KEY_FIELD: u32 = 1;
+pub(super) const MAP_VALUE_FIELD: u32 = 2;
+
 /// The payload of a protobuf field.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum WireValue<'b> {
@@ -34,17 +48,17 @@ impl<'b> WireReader<'b> {
 
     fn field(&mut self) -> Option<(u32, WireValue<'b>)> {
         let tag = self.varint()?;
-        let wire = match tag & 7 {
-            0 => WireValue::Number(self.varint()?),
-            1 => WireValue::Fixed(u64::from_le_bytes(self.take(8)?.try_into().ok()?)),
-            2 => {
+        let wire = match (tag & WIRE_TYPE_MASK) as u32 {
+            VARINT => WireValue::Number(self.varint()?),
+            FIXED_64 => WireValue::Fixed(u64::from_le_bytes(self.take(8)?.try_into().ok()?)),
+            LENGTH_DELIMITED => {
                 let length = usize::try_from(self.varint()?).ok()?;
                 WireValue::Bytes(self.take(length)?)
             }
-            5 => WireValue::Number(u32::from_le_bytes(self.take(4)?.try_into().ok()?).into()),
+            FIXED_32 => WireValue::Number(u32::from_le_bytes(self.take(4)?.try_into().ok()?).into()),
             _ => return None,
         };
-        Some((u32::try_from(tag >> 3).ok()?, wire))
+        Some((u32::try_from(tag >> WIRE_TYPE_BITS).ok()?, wire))
     }
 }
 
@@ -81,18 +95,14 @@ impl ReverseWriter {
         }
     }
 
-    fn tag(&mut self, field: u32, wire: u32) {
-        self.varint(u64::from(field << 3 | wire));
-    }
-
     pub(super) fn number(&mut self, field: u32, number: u64) {
         self.varint(number);
-        self.tag(field, 0);
+        self.varint(tag(field, VARINT));
     }
 
     pub(super) fn double(&mut self, field: u32, number: f64) {
         self.raw(&number.to_le_bytes());
-        self.tag(field, 1);
+        self.varint(tag(field, FIXED_64));
     }
 
     pub(super) fn bytes(&mut self, field: u32, bytes: &[u8]) {
@@ -118,7 +128,7 @@ impl ReverseWriter {
         let before = self.0.len();
         write(self);
         self.varint((self.0.len() - before) as u64 + extra_len);
-        self.tag(field, 2);
+        self.varint(tag(field, LENGTH_DELIMITED));
     }
 
     pub(super) fn finish(mut self) -> Vec<u8> {
@@ -151,13 +161,13 @@ impl WireBuffer for Vec<u8> {
 
     #[inline]
     fn put_number(&mut self, field: u32, number: u64) {
-        self.put_varint(u64::from(field << 3));
+        self.put_varint(tag(field, VARINT));
         self.put_varint(number);
     }
 
     #[inline]
     fn put_header(&mut self, field: u32, length: usize) {
-        self.put_varint(u64::from(field << 3 | 2));
+        self.put_varint(tag(field, LENGTH_DELIMITED));
         self.put_varint(length as u64);
     }
 
@@ -166,6 +176,11 @@ impl WireBuffer for Vec<u8> {
         self.put_header(field, bytes.len());
         self.extend_from_slice(bytes);
     }
+}
+
+#[inline]
+fn tag(field: u32, wire_type: u32) -> u64 {
+    u64::from(field << WIRE_TYPE_BITS | wire_type)
 }
 
 pub(super) fn varint_length(number: u64) -> usize {

@@ -5,16 +5,17 @@ use base64::engine::general_purpose::STANDARD;
 use kube_api_values::json::escape_html;
 use serde_json::{Map, Value};
 
-use super::special;
+use super::special::{self, TimePrecision, WRAPPED_FIELD};
 use super::table::{FieldDescriptor, FieldPresence, MessageDescriptor, ProtobufFieldType, SchemaUnion};
-use super::wire::ReverseWriter;
+use super::wire::{MAP_KEY_FIELD, MAP_VALUE_FIELD, ReverseWriter};
 
 /// Encodes a JSON object as `message`. A value whose type does not match the descriptor is treated as empty.
 pub(super) fn encode_message(out: &mut ReverseWriter, message: &MessageDescriptor, map: &Map<String, Value>) {
+    // The writer works back to front, so fields, list items and map entries are all visited in reverse.
     for field in message.fields().iter().rev() {
         match (field.presence, &field.ty) {
             (FieldPresence::Inline, ProtobufFieldType::Message(inner)) => {
-                out.nested(field.number, |out| self::encode_message(out, inner, map));
+                out.nested(field.number, |out| encode_message(out, inner, map));
             }
             _ => encode_field(out, field, map.get(field.name)),
         }
@@ -24,19 +25,20 @@ pub(super) fn encode_message(out: &mut ReverseWriter, message: &MessageDescripto
 /// Encodes one field, including all elements of a list or map.
 pub(super) fn encode_field(out: &mut ReverseWriter, field: &FieldDescriptor, value: Option<&Value>) {
     match (&field.ty, value.filter(|value| !value.is_null())) {
-        (ProtobufFieldType::List(item), value) => {
-            for value in value.and_then(Value::as_array).into_iter().flatten().rev() {
+        (ProtobufFieldType::List(item), Some(Value::Array(values))) => {
+            for value in values.iter().rev() {
                 encode_value(out, field.number, item, value);
             }
         }
-        (ProtobufFieldType::Map(item), value) => {
-            for (key, value) in value.and_then(Value::as_object).into_iter().flatten().rev() {
+        (ProtobufFieldType::Map(item), Some(Value::Object(entries))) => {
+            for (key, value) in entries.iter().rev() {
                 out.nested(field.number, |out| {
-                    encode_value(out, 2, item, value);
-                    out.string(1, key);
+                    encode_value(out, MAP_VALUE_FIELD, item, value);
+                    out.string(MAP_KEY_FIELD, key);
                 });
             }
         }
+        (ProtobufFieldType::List(_) | ProtobufFieldType::Map(_), _) => {}
         // Bytes and string list fields are Go slices, for which nil differs from empty.
         (ProtobufFieldType::Bytes | ProtobufFieldType::Strings, None) => {}
         (_, None) if field.presence == FieldPresence::Pointer || field.minors.is_some() => {}
@@ -56,17 +58,21 @@ fn encode_value(out: &mut ReverseWriter, number: u32, ty: &ProtobufFieldType, va
         }
         ProtobufFieldType::Message(inner) => out.nested(number, |out| encode_object(out, inner, value)),
         ProtobufFieldType::SchemaUnion(either, schema) => {
-            out.nested(number, |out| self::encode_schema_union(out, *either, schema, value))
+            out.nested(number, |out| encode_schema_union(out, *either, schema, value));
         }
-        ProtobufFieldType::Strings => out.nested(number, |out| encode_strings(out, 1, value)),
+        ProtobufFieldType::Strings => out.nested(number, |out| encode_strings(out, WRAPPED_FIELD, value)),
         ProtobufFieldType::Json if value.is_null() => out.bytes(number, &[]),
         ProtobufFieldType::Json => {
-            out.nested(number, |out| out.bytes(1, &escape_html(value.to_string().as_bytes())))
+            out.nested(number, |out| out.bytes(WRAPPED_FIELD, &escape_html(value.to_string().as_bytes())));
         }
         ProtobufFieldType::Quantity => out.nested(number, |out| special::write_quantity(out, value)),
         ProtobufFieldType::IntOrString => out.nested(number, |out| special::write_int_or_string(out, value)),
-        ProtobufFieldType::Time => out.nested(number, |out| special::write_time(out, value, false)),
-        ProtobufFieldType::MicroTime => out.nested(number, |out| special::write_time(out, value, true)),
+        ProtobufFieldType::Time => {
+            out.nested(number, |out| special::write_time(out, value, TimePrecision::Seconds));
+        }
+        ProtobufFieldType::MicroTime => {
+            out.nested(number, |out| special::write_time(out, value, TimePrecision::Micros));
+        }
         // No protobuf message has a list or map nested directly in another.
         ProtobufFieldType::List(_) | ProtobufFieldType::Map(_) => {}
     }
@@ -79,17 +85,21 @@ fn encode_object(out: &mut ReverseWriter, inner: &MessageDescriptor, value: &Val
     }
 }
 
+/// Returns the varint of an integer field. A float is truncated, and any other value is 0.
 pub(super) fn integer(value: &Value) -> u64 {
-    let float = || value.as_f64().map_or(0, |float| float as i64);
-    value.as_i64().unwrap_or_else(float).cast_unsigned()
+    let number = value.as_i64().unwrap_or_else(|| value.as_f64().unwrap_or_default() as i64);
+    number.cast_unsigned()
 }
 
 fn encode_strings(out: &mut ReverseWriter, number: u32, value: &Value) {
-    for text in value.as_array().into_iter().flatten().rev() {
+    let Value::Array(texts) = value else { return };
+    for text in texts.iter().rev() {
         out.string(number, text.as_str().unwrap_or_default());
     }
 }
 
+/// Encodes a union of a schema and another type. `JSONSchemaPropsOrBool` has the boolean in field 1 and the
+/// schema in field 2. The other unions have the schema in field 1 and their list in field 2.
 fn encode_schema_union(
     out: &mut ReverseWriter,
     either: SchemaUnion,

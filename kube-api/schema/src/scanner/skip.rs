@@ -19,10 +19,12 @@ impl<'a> JsonScanner<'a> {
     #[inline]
     fn or_general(&mut self, skip: impl FnOnce(&mut Self) -> Option<()>) -> Option<()> {
         let start = self.0;
-        skip(self).or_else(|| {
-            self.0 = start;
-            self.deserialize::<IgnoredAny>().map(drop)
-        })
+        if skip(self).is_some() {
+            return Some(());
+        }
+
+        self.0 = start;
+        self.deserialize::<IgnoredAny>().map(drop)
     }
 
     fn skip_nested(&mut self, depth: u8) -> Option<()> {
@@ -39,10 +41,17 @@ impl<'a> JsonScanner<'a> {
     fn skip_members(&mut self, depth: u8) -> Option<()> {
         let mut has_more = self.open(*b"{}")?;
         while has_more {
-            self.0.first().filter(|byte| **byte == b'"')?;
+            // `skip_string` falls back to the general parser, which would accept any value as a key.
+            if self.0.first() != Some(&b'"') {
+                return None;
+            }
             self.skip_string()?;
             self.literal(b":")?;
-            self.literal(b"{}").or_else(|| self.skip_nested(depth))?;
+
+            // Every leaf of a `fieldsV1` set is an empty object, which needs no recursion.
+            if self.literal(b"{}").is_none() {
+                self.skip_nested(depth)?;
+            }
             has_more = self.next(b'}')?;
         }
         Some(())

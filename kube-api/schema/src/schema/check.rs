@@ -3,6 +3,7 @@
 use serde_json::{Map, Value};
 
 use super::node::Definition;
+use super::scalar::QuantityForm;
 use super::walk::SchemaChecker;
 
 /// How unknown and duplicate fields are handled (the `fieldValidation` query parameter).
@@ -87,26 +88,29 @@ impl Definition {
 
     /// Like [`Definition::check`], but removes and returns mismatched values instead of failing.
     pub fn coerce(&self, value: &mut Value) -> Vec<MismatchedValue> {
-        self.coerce_with(value, false).0
+        self.coerce_with(value, QuantityForm::Canonical).mismatches.unwrap_or_default()
     }
 
     /// Like [`Definition::coerce`], but returns the paths of the unknown fields.
     pub fn coerce_and_prune(&self, value: &mut Value) -> Vec<String> {
-        self.coerce_with(value, false).1
+        self.coerce_with(value, QuantityForm::Canonical).unknown
     }
 
     /// Normalizes a value for comparison: equal quantities become equal strings, in a form that is not meant
     /// for clients.
     pub fn normalize_for_comparison(&self, value: &mut Value) {
-        self.coerce_with(value, true);
+        self.coerce_with(value, QuantityForm::Nanos);
     }
 
-    fn coerce_with(&self, value: &mut Value, for_comparison: bool) -> (Vec<MismatchedValue>, Vec<String>) {
-        let mut checker = SchemaChecker::coercing(for_comparison);
+    /// Coerces a value, and returns the checker with its findings.
+    fn coerce_with(&self, value: &mut Value, quantity_form: QuantityForm) -> SchemaChecker<'_> {
+        let mut checker = SchemaChecker::coercing(quantity_form);
+        // This fails only if the memory budget is exhausted, which the owner of that budget reports.
         let _ = checker.check_or_remove(value, |checker, value| checker.check_definition(self, value, None));
+
         if value.is_null() {
             *value = Value::Object(Map::new());
         }
-        (checker.mismatches.unwrap_or_default(), checker.unknown)
+        checker
     }
 }

@@ -9,7 +9,7 @@
 //! checks field types, canonicalizes quantities and times, drops unknown fields, and omits or adds zero
 //! values, so that equivalent inputs are stored identically.
 //!
-//! # Making the table again
+//! # Regenerating the tables
 //! The scripts in `schemas` generate the embedded files for a new Kubernetes release and document their
 //! formats. `generate.py` writes the definitions and descriptions from the release's JSON schemas and source
 //! tree. `generate_protobuf.py` writes the protobuf messages from the source trees of all supported versions.
@@ -30,10 +30,7 @@ mod zero;
 #[cfg(test)]
 mod tests;
 
-pub use builtin::{builtin, builtin_definitions, object_meta};
-pub use check::{CheckError, FieldValidation};
+pub use builtin::{builtin, builtin_definitions, description, object_meta};
+pub use check::{CheckError, FieldValidation, MismatchedValue};
 pub use node::{Definition, ListType, PatchStrategy, Property, Schema, SchemaRef, Type};
 pub use structural::structural;
-
-pub use builtin::description;
-pub use check::MismatchedValue;

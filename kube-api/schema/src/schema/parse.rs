@@ -35,8 +35,10 @@ pub(super) fn parse_definition(slot: &LazyDefinition) -> Definition {
 fn parse_line(definition: &mut Definition, line: &str) {
     if let Some(gvk) = line.strip_prefix('#') {
         let mut parts = gvk.split('|').map(str::to_owned);
-        let mut next = || parts.next().unwrap_or_default();
-        definition.kinds.push([next(), next(), next()]);
+        let group = parts.next().unwrap_or_default();
+        let version = parts.next().unwrap_or_default();
+        let kind = parts.next().unwrap_or_default();
+        definition.kinds.push([group, version, kind]);
     } else if line == "%ma" {
         definition.atomic = true;
     } else if let Some(letter) = line.strip_prefix('%') {
@@ -45,7 +47,10 @@ fn parse_line(definition: &mut Definition, line: &str) {
             _ => parse_type(definition.level, letter),
         });
     } else if let Some(union) = line.strip_prefix('&') {
-        definition.unions.extend(serde_json::from_str::<Value>(union));
+        // The table is generated, so its JSON is well-formed.
+        if let Ok(union) = serde_json::from_str::<Value>(union) {
+            definition.unions.push(union);
+        }
     } else {
         let (property, zero) = parse_property(definition.level, line);
         definition.properties.push(property);
@@ -103,7 +108,7 @@ fn parse_type(level: Level, text: &str) -> Type {
         return Type::Map(Box::new(Schema::of(parse_type(level, item))));
     }
     if let Some(name) = text.strip_prefix('@') {
-        return by_short_name(level, name).map_or(Type::Any, reference);
+        return by_short_name(level, name).map_or(Type::Any, Type::Struct);
     }
     match text {
         "s" => Type::String,
@@ -118,8 +123,4 @@ fn parse_type(level: Level, text: &str) -> Type {
         "o" => Type::Object,
         _ => Type::Any,
     }
-}
-
-fn reference(target: super::SchemaRef) -> Type {
-    Type::Struct(target)
 }

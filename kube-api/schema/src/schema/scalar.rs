@@ -27,49 +27,68 @@ fn fits_i32(value: &Value) -> bool {
     value.as_i64().is_some_and(|n| i32::try_from(n).is_ok())
 }
 
-/// Canonicalizes a quantity. With `for_comparison`, writes a plain number of nano-units, so that `1Gi` and
-/// `1073741824` become equal despite their different formats.
-pub(super) fn canonical_quantity(value: &mut Value, for_comparison: bool) -> SchemaCheckResult {
-    let parsed = match value {
+/// The form in which quantities are rewritten.
+#[derive(Clone, Copy, Default)]
+pub(super) enum QuantityForm {
+    /// The form that clients see, which keeps a quantity's format.
+    #[default]
+    Canonical,
+    /// A plain number of nano-units, so that `1Gi` and `1073741824` become equal despite their different formats.
+    Nanos,
+}
+
+pub(super) fn canonical_quantity(value: &mut Value, form: QuantityForm) -> SchemaCheckResult {
+    let parsed = match &*value {
         Value::String(text) => text.trim().parse::<Quantity>(),
-        ref other => other.to_string().parse(),
+        other => other.to_string().parse(),
     };
-    let quantity = parsed.map_err(|e| CheckError::Type(format!("{e}")))?;
-    *value = if for_comparison { format!("{}n", quantity.nanos()) } else { quantity.to_string() }.into();
+    let quantity = parsed.map_err(|error| CheckError::Type(error.to_string()))?;
+
+    *value = match form {
+        QuantityForm::Canonical => quantity.to_string().into(),
+        QuantityForm::Nanos => format!("{}n", quantity.nanos()).into(),
+    };
     Ok(())
 }
 
 /// The Unix seconds of Go's zero time (year 1), which means unset.
 const GO_ZERO_TIME: i64 = -62_135_596_800;
 
-pub(super) fn canonical_time(value: &mut Value, micro: bool) -> SchemaCheckResult {
+/// Rewrites a timestamp in UTC, with the precision of `ty`, which is `Time` or `MicroTime`.
+pub(super) fn canonical_time(value: &mut Value, ty: &Type) -> SchemaCheckResult {
     let Value::String(text) = value else {
         let message = "json: cannot unmarshal value into Go value of type string";
         return Err(CheckError::Type(message.to_owned()));
     };
-    let layout = if micro { "2006-01-02T15:04:05.000000Z07:00" } else { "2006-01-02T15:04:05Z07:00" };
-    let time: Timestamp = text.parse().map_err(|_| {
-        CheckError::Type(format!(
-            "parsing time \"{text}\" as \"{layout}\": cannot parse \"{text}\" as \"2006\""
-        ))
-    })?;
+
+    let is_micro = matches!(ty, Type::MicroTime);
+    let Ok(time) = text.parse::<Timestamp>() else {
+        // The message is that of Go's parser, so the parser's own error has no place in it.
+        let layout = if is_micro { "2006-01-02T15:04:05.000000Z07:00" } else { "2006-01-02T15:04:05Z07:00" };
+        let message = format!("parsing time \"{text}\" as \"{layout}\": cannot parse \"{text}\" as \"2006\"");
+        return Err(CheckError::Type(message));
+    };
     if time.as_second() == GO_ZERO_TIME {
         *value = Value::Null;
         return Ok(());
     }
-    // Fast path: nearly all timestamps are already in canonical form. A leap second is not canonical, and
-    // becomes the preceding second.
-    if !micro
-        && matches!(
-            text.as_bytes(),
-            [_, _, _, _, b'-', _, _, b'-', _, _, b'T', _, _, b':', _, _, b':', ..=b'5', _, b'Z']
-        )
-    {
+
+    // Nearly all timestamps are already in canonical form.
+    if !is_micro && is_canonical_time(text) {
         return Ok(());
     }
-    let format = if micro { "%Y-%m-%dT%H:%M:%S.%6fZ" } else { "%Y-%m-%dT%H:%M:%SZ" };
+    let format = if is_micro { "%Y-%m-%dT%H:%M:%S.%6fZ" } else { "%Y-%m-%dT%H:%M:%SZ" };
     *text = time.strftime(format).to_string();
     Ok(())
+}
+
+/// Whether a valid timestamp has the form `2006-01-02T15:04:05Z`. A leap second is not canonical, and becomes
+/// the preceding second.
+fn is_canonical_time(text: &str) -> bool {
+    matches!(
+        text.as_bytes(),
+        [_, _, _, _, b'-', _, _, b'-', _, _, b'T', _, _, b':', _, _, b':', ..=b'5', _, b'Z']
+    )
 }
 
 /// Rewrites base64 in canonical form, since Go accepts more variants than it emits.

@@ -25,14 +25,18 @@ fn is_flag_set(schema: &Value, flag: &str) -> bool {
 /// descendants inherit.
 fn build_definition(name: &str, schema: &Value, preserve: bool) -> Definition {
     let preserve = preserve || is_flag_set(schema, PRESERVE);
-    let declared = schema.get("properties").and_then(Value::as_object);
-    let property = |(field, schema): (&String, &Value)| Property {
-        name: field.clone(),
-        required: false,
-        schema: build_schema(name, schema, preserve),
-    };
-    let mut properties: Vec<Property> = declared.into_iter().flatten().map(property).collect();
+
+    let mut properties = Vec::new();
+    if let Some(Value::Object(declared)) = schema.get("properties") {
+        properties.reserve_exact(declared.len());
+        for (field, field_schema) in declared {
+            let schema = build_schema(name, field_schema, preserve);
+            properties.push(Property { name: field.clone(), required: false, schema });
+        }
+    }
+    // Properties are looked up by binary search.
     properties.sort_by(|a, b| a.name.cmp(&b.name));
+
     Definition {
         name: name.to_owned(),
         kinds: Vec::new(),
@@ -48,21 +52,24 @@ fn build_definition(name: &str, schema: &Value, preserve: bool) -> Definition {
 }
 
 fn build_schema(name: &str, schema: &Value, preserve: bool) -> Schema {
-    let kept = preserve || is_flag_set(schema, PRESERVE);
-    let child = |part: &Value| Box::new(build_schema(name, part, kept));
+    let preserve = preserve || is_flag_set(schema, PRESERVE);
     let ty = match text(&schema["type"]) {
         _ if is_flag_set(schema, "x-kubernetes-int-or-string") => Type::IntOrString,
         "string" => Type::String,
         "boolean" => Type::Bool,
         "integer" => Type::Int64,
         "number" => Type::Number,
-        "array" => Type::List(schema.get("items").map_or_else(|| Box::new(Schema::of(Type::Any)), child)),
-        "object" => match schema.get("additionalProperties").filter(|values| values.is_object()) {
-            Some(values) => Type::Map(child(values)),
-            None => Type::Struct(build_object(name, schema, preserve)),
+        "array" => match schema.get("items") {
+            Some(items) => Type::List(Box::new(build_schema(name, items, preserve))),
+            None => Type::List(Box::new(Schema::of(Type::Any))),
+        },
+        "object" => match schema.get("additionalProperties") {
+            Some(values @ Value::Object(_)) => Type::Map(Box::new(build_schema(name, values, preserve))),
+            _ => Type::Struct(build_object(name, schema, preserve)),
         },
         _ => Type::Any,
     };
+
     let keys = schema.get("x-kubernetes-list-map-keys").and_then(Value::as_array);
     let keys = keys.into_iter().flatten().filter_map(Value::as_str).map(str::to_owned);
     Schema {

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::check::{CheckError, MismatchedValue};
 use super::node::{Definition, Property, Schema, Type};
-use super::scalar::{canonical_bytes, canonical_quantity, canonical_time, matches_scalar_type};
+use super::scalar::{QuantityForm, canonical_bytes, canonical_quantity, canonical_time, matches_scalar_type};
 use super::zero::zero_value;
 use crate::budget::errors::truncate_path;
 use crate::budget::{MemoryCost, spend};
@@ -22,8 +22,7 @@ pub(super) struct SchemaChecker<'s> {
     /// The values that were removed because they do not match the schema. If `None`, the first mismatch fails
     /// the check.
     pub(super) mismatches: Option<Vec<MismatchedValue>>,
-    /// Whether quantities are normalized for comparison, so that equal amounts become equal strings.
-    for_comparison: bool,
+    quantity_form: QuantityForm,
 }
 
 /// The maximum number of unknown fields that are reported.
@@ -33,8 +32,8 @@ pub(super) type SchemaCheckResult = Result<(), CheckError>;
 
 impl<'s> SchemaChecker<'s> {
     /// Creates a checker that removes mismatched values instead of failing.
-    pub(super) fn coercing(for_comparison: bool) -> Self {
-        Self { mismatches: Some(Vec::new()), for_comparison, ..Self::default() }
+    pub(super) fn coercing(quantity_form: QuantityForm) -> Self {
+        Self { mismatches: Some(Vec::new()), quantity_form, ..Self::default() }
     }
 
     /// Checks a value against a definition. `owner` is the enclosing struct, for error messages.
@@ -50,17 +49,26 @@ impl<'s> SchemaChecker<'s> {
         let Value::Object(map) = value else {
             return Err(self.mismatch(value, owner, &definition.go_type()));
         };
+
+        // `retain` cannot stop early, so the fields after an error are kept without being checked.
         let mut result = Ok(());
         map.retain(|name, value| {
-            result.is_err()
-                || match definition.field(name) {
-                    Some((property, zero)) => {
-                        result = self.check_field(property, value, definition);
-                        result.is_err() || zero.keeps(&property.schema.ty, value)
-                    }
-                    None => definition.preserve_unknown || self.record_unknown(name),
+            if result.is_err() {
+                return true;
+            }
+            match definition.field(name) {
+                Some((property, zero)) => {
+                    result = self.check_field(property, value, definition);
+                    result.is_err() || zero.keeps(&property.schema.ty, value)
                 }
+                None if definition.preserve_unknown => true,
+                None => {
+                    self.record_unknown(name);
+                    false
+                }
+            }
         });
+
         definition.fill_zero_values(map);
         result
     }
@@ -109,13 +117,11 @@ impl<'s> SchemaChecker<'s> {
         self.path.push_str(name);
     }
 
-    /// Records an unknown field. Always returns false, so that the field is pruned.
-    fn record_unknown(&mut self, name: &str) -> bool {
+    fn record_unknown(&mut self, name: &str) {
         if self.unknown.len() < MAX_UNKNOWN {
             let dot = if self.path.is_empty() { "" } else { "." };
             self.unknown.push(format!("{}{dot}{name}", truncate_path(&self.path)));
         }
-        false
     }
 
     fn check_type(
@@ -129,8 +135,8 @@ impl<'s> SchemaChecker<'s> {
             Type::List(item) => self.check_list(item, value, owner),
             Type::Map(item) => self.check_map(item, value, owner),
             Type::Any => Ok(()),
-            Type::Quantity => canonical_quantity(value, self.for_comparison),
-            Type::Time | Type::MicroTime => canonical_time(value, matches!(ty, Type::MicroTime)),
+            Type::Quantity => canonical_quantity(value, self.quantity_form),
+            Type::Time | Type::MicroTime => canonical_time(value, ty),
             Type::Bytes => match value {
                 Value::String(text) => canonical_bytes(text),
                 _ => Err(self.mismatch(value, owner, "[]uint8")),
@@ -195,9 +201,17 @@ impl<'s> SchemaChecker<'s> {
             *value = zero_value(&item.ty);
             return true;
         }
-        let before = self.mismatches.as_ref().map_or(0, Vec::len);
+
+        let mismatches_before = self.mismatch_count();
         *result = self.check_or_remove(value, |checker, value| checker.check_type(&item.ty, value, owner));
-        !value.is_null() || self.mismatches.as_ref().map_or(0, Vec::len) == before
+
+        // A zero time also becomes `null`, but stays in its list or map.
+        let was_removed = value.is_null() && self.mismatch_count() > mismatches_before;
+        !was_removed
+    }
+
+    fn mismatch_count(&self) -> usize {
+        self.mismatches.as_ref().map_or(0, Vec::len)
     }
 
     fn mismatch(&self, value: &Value, owner: Option<&Definition>, expected: &str) -> CheckError {

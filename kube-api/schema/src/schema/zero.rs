@@ -89,8 +89,10 @@ impl Definition {
 
     /// Returns the value that a field is serialized with when unset, or `None` if it is omitted.
     pub fn value_when_unset(&self, name: &str) -> Option<Value> {
-        let (property, kind) = self.field(name)?;
-        (kind == ZeroValuePolicy::Written).then(|| zero_value(&property.schema.ty))
+        match self.field(name)? {
+            (property, ZeroValuePolicy::Written) => Some(zero_value(&property.schema.ty)),
+            _ => None,
+        }
     }
 }
 

@@ -9,6 +9,8 @@ use crate::protobuf::write;
 
 /// The most fields that a message may have, including inlined ones: one per bit of [`PresentFields::mask`].
 const MAX_FIELDS: usize = 64;
+/// The size of the hash table of field names.
+const BUCKETS: usize = 256;
 
 /// The fields of a message by JSON name, and their encoding when absent.
 pub(in crate::protobuf) struct MessageLayout {
@@ -17,7 +19,7 @@ pub(in crate::protobuf) struct MessageLayout {
     own_fields: usize,
     inlined: Vec<InlinedMessage>,
     /// A hash table of indexes into `fields`, with linear probing. Free buckets hold `u8::MAX`.
-    by_name: [u8; 256],
+    by_name: [u8; BUCKETS],
     /// The zero values of all fields, concatenated so that a run of absent fields is one copy.
     absent: Vec<u8>,
     /// The offset of each field in `absent`, followed by the total length.
@@ -43,7 +45,7 @@ impl MessageLayout {
     /// Returns `None` if the message has too many fields.
     pub(in crate::protobuf) fn new(message: &'static MessageDescriptor) -> Option<Self> {
         let (fields, inlined) = flatten(message)?;
-        let mut by_name = [u8::MAX; 256];
+        let mut by_name = [u8::MAX; BUCKETS];
         let mut absent = Vec::new();
         let mut absent_offsets = vec![0];
         for (index, field) in (0_u8..).zip(&fields) {
@@ -87,6 +89,7 @@ impl MessageLayout {
         present: &mut PresentFields,
         buffers: &mut Buffers<'_>,
     ) -> Option<()> {
+        // Each inlined message becomes a present field of its parent, so the innermost ones go first.
         for InlinedMessage { index, fields } in self.inlined.iter().rev() {
             let start = buffers.out.len();
             let from = buffers.scratch.len();
@@ -106,11 +109,13 @@ impl MessageLayout {
         present: &PresentFields,
         buffers: &mut Buffers<'_>,
     ) {
-        let length =
-            present.within(&fields).fold(self.absent(fields.clone()).len(), |length, (index, range)| {
-                length + range.len() - self.absent(index..index + 1).len()
-            });
+        // Each present field takes the place of its zero value.
+        let mut length = self.absent(fields.clone()).len();
+        for (index, range) in present.within(&fields) {
+            length = length + range.len() - self.absent(index..index + 1).len();
+        }
         buffers.out.put_header(number, length);
+
         let mut next = fields.start;
         for (index, range) in present.within(&fields) {
             if next < index {
@@ -141,9 +146,12 @@ impl PresentFields {
     /// Iterates over the present fields with these indexes, in order.
     #[inline]
     fn within(&self, fields: &Range<usize>) -> impl Iterator<Item = (usize, Range<usize>)> {
-        let from = |index: usize| u64::MAX.unbounded_shl(index as u32);
-        let mut mask = self.mask & from(fields.start) & !from(fields.end);
+        let from_start = u64::MAX.unbounded_shl(fields.start as u32);
+        let from_end = u64::MAX.unbounded_shl(fields.end as u32);
+        let mut mask = self.mask & from_start & !from_end;
+
         std::iter::from_fn(move || {
+            // An empty mask has 64 trailing zeros, which is out of bounds and ends the iteration.
             let index = mask.trailing_zeros() as usize;
             let [start, end] = *self.ranges.get(index)?;
             mask &= mask - 1;
@@ -156,7 +164,7 @@ impl PresentFields {
 fn flatten(
     message: &'static MessageDescriptor,
 ) -> Option<(Vec<&'static FieldDescriptor>, Vec<InlinedMessage>)> {
-    let mut fields = Vec::from_iter(message.fields());
+    let mut fields: Vec<&FieldDescriptor> = message.fields().iter().collect();
     let mut inlined = Vec::new();
     for index in 0..MAX_FIELDS {
         if let Some(&field) = fields.get(index)
@@ -166,13 +174,19 @@ fn flatten(
             fields.extend(inner.fields());
         }
     }
-    (fields.len() <= MAX_FIELDS).then_some((fields, inlined))
+
+    if fields.len() > MAX_FIELDS {
+        return None;
+    }
+    Some((fields, inlined))
 }
 
-/// Returns the buckets to probe for a name.
+/// Returns the buckets to probe for a name. The hash reads only its length and two bytes, since a collision
+/// merely costs another probe.
 #[inline]
 fn buckets(name: &[u8]) -> impl Iterator<Item = usize> {
-    let byte = |byte: Option<&u8>| usize::from(byte.copied().unwrap_or_default());
-    let hash = name.len() * 59 + byte(name.first()) * 13 + byte(name.last());
-    (hash..hash + 256).map(|at| at % 256)
+    let first = usize::from(name.first().copied().unwrap_or_default());
+    let last = usize::from(name.last().copied().unwrap_or_default());
+    let hash = name.len() * 59 + first * 13 + last;
+    (hash..hash + BUCKETS).map(|bucket| bucket % BUCKETS)
 }

@@ -9,8 +9,12 @@ use super::layout::MessageLayout;
 const SLOT_BITS: u32 = 10;
 /// The limit for a member's text and encoding together, which bounds the memo to 4 MiB. Pods fill about 30 KiB.
 const MAX_SLOT_BYTES: usize = 4096;
-/// A member that keeps changing, such as `metadata`, is copied into the memo only twice in this many misses.
+/// A member that keeps changing, such as `metadata`, is copied into the memo only [`COPIES_PER_INTERVAL`] times
+/// in this many misses.
 const RETRY_INTERVAL: u8 = 16;
+const COPIES_PER_INTERVAL: u8 = 2;
+/// The multiplier of Fibonacci hashing, which mixes its input into the high bits that select a slot.
+const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// A position in an object, as a hash of the fields and list indexes that lead to it.
 #[derive(Clone, Copy)]
@@ -44,12 +48,8 @@ impl MemberPath {
 
     #[inline]
     fn step(self, step: usize) -> Self {
-        Self {
-            hash: (self.hash.rotate_left(26) ^ step as u64)
-                .wrapping_add(1)
-                .wrapping_mul(0x9e37_79b9_7f4a_7c15),
-            ..self
-        }
+        let mixed = self.hash.rotate_left(26) ^ step as u64;
+        Self { hash: mixed.wrapping_add(1).wrapping_mul(GOLDEN_RATIO), ..self }
     }
 
     fn slot(self) -> usize {
@@ -99,10 +99,12 @@ impl MemberMemo {
         let slot = self.0.get_mut(path.slot())?;
         let (text, encoded) = slot.bytes.split_at_checked(slot.json_length.into())?;
         let is_same_message = slot.depth == path.depth && std::ptr::eq(slot.layout?, layout);
-        (is_same_message && json.starts_with(text)).then(|| {
-            slot.misses = 0;
-            Member { json: text, index: slot.index.map(usize::from), encoded }
-        })
+        if !is_same_message || !json.starts_with(text) {
+            return None;
+        }
+
+        slot.misses = 0;
+        Some(Member { json: text, index: slot.index.map(usize::from), encoded })
     }
 
     #[cfg(test)]
@@ -114,8 +116,12 @@ impl MemberMemo {
     #[inline]
     pub(super) fn insert(&mut self, path: MemberPath, layout: &'static MessageLayout, member: Member<'_>) {
         let length = member.json.len() + member.encoded.len();
-        let Some(slot) = self.0.get_mut(path.slot()).filter(|_| length <= MAX_SLOT_BYTES) else { return };
-        if slot.misses < 2 {
+        if length > MAX_SLOT_BYTES {
+            return;
+        }
+
+        let Some(slot) = self.0.get_mut(path.slot()) else { return };
+        if slot.misses < COPIES_PER_INTERVAL {
             slot.layout = Some(layout);
             slot.depth = path.depth;
             slot.index = member.index.map(|index| index as u8);

@@ -18,7 +18,7 @@ pub(super) use self::layout::MessageLayout;
 use self::layout::PresentFields;
 use self::memo::{Member, MemberMemo, MemberPath};
 use super::table::{FieldDescriptor, MessageDescriptor, ProtobufFieldType};
-use super::wire::{ReverseWriter, WireBuffer};
+use super::wire::{MAP_KEY_FIELD, MAP_VALUE_FIELD, ReverseWriter, WireBuffer};
 use super::{is_stored_secret, write};
 pub(super) use crate::scanner::JsonScanner;
 
@@ -40,7 +40,8 @@ pub(super) fn transcode(
 ) -> Option<()> {
     let start = out.len();
     let result = MEMO.with_borrow_mut(|memo| {
-        let memo = (!is_stored_secret(json)).then_some(memo);
+        // The memo outlives the object, so it must not see a Secret.
+        let memo = if is_stored_secret(json) { None } else { Some(memo) };
         let mut transcoder = Transcoder { json: JsonScanner::new(json), memo };
         let buffers = Buffers { out, scratch: &mut Vec::with_capacity(json.len()) };
         transcoder.root(number, message, buffers)
@@ -78,7 +79,10 @@ impl Transcoder<'_> {
     fn root(&mut self, number: u32, message: &'static MessageDescriptor, buffers: Buffers<'_>) -> Option<()> {
         let layout = message.layout()?;
         self.message(number, layout, MemberPath::ROOT, buffers)?;
-        (layout.is_metadata_only || self.json.rest().is_empty()).then_some(())
+        if !layout.is_metadata_only && !self.json.rest().is_empty() {
+            return None;
+        }
+        Some(())
     }
 
     fn message(
@@ -88,10 +92,14 @@ impl Transcoder<'_> {
         path: MemberPath,
         mut buffers: Buffers<'_>,
     ) -> Option<()> {
+        if path.depth >= MAX_DEPTH {
+            return None;
+        }
+
         let start = buffers.scratch.len();
         let mut present = PresentFields::default();
         let mut position = path;
-        let mut has_more = self.json.open(*b"{}").filter(|_| path.depth < MAX_DEPTH)?;
+        let mut has_more = self.json.open(*b"{}")?;
         while has_more {
             let json = self.json.rest();
             let from = buffers.scratch.len();
@@ -110,12 +118,20 @@ impl Transcoder<'_> {
                 }
                 index
             };
-            position = index.map_or(position.next(), |index| path.after(index));
-            if let Some(index) = index {
-                present.insert(index, from..buffers.scratch.len())?;
-                has_more &= !(layout.is_metadata_only && path.depth == 0);
+
+            let Some(index) = index else {
+                position = position.next();
+                continue;
+            };
+            position = path.after(index);
+            present.insert(index, from..buffers.scratch.len())?;
+
+            // `PartialObjectMetadata` has a single field, so the rest of the object need not be read.
+            if layout.is_metadata_only && path.depth == 0 {
+                break;
             }
         }
+
         layout.write(number, &mut present, &mut buffers)?;
         buffers.scratch.truncate(start);
         Some(())
@@ -144,12 +160,15 @@ impl Transcoder<'_> {
         let json = self.json.rest();
         let start = buffers.out.len();
         let scratch_start = buffers.scratch.len();
-        self.value(field.number, &field.ty, path, buffers.reborrow()).or_else(|| {
-            self.json = JsonScanner::new(json);
-            buffers.out.truncate(start);
-            buffers.scratch.truncate(scratch_start);
-            self.general_field(field, buffers.out)
-        })
+        if self.value(field.number, &field.ty, path, buffers.reborrow()).is_some() {
+            return Some(());
+        }
+
+        // The value is unusual. Undo the attempt, so that only this field takes the slow path.
+        self.json = JsonScanner::new(json);
+        buffers.out.truncate(start);
+        buffers.scratch.truncate(scratch_start);
+        self.general_field(field, buffers.out)
     }
 
     #[cold]
@@ -207,10 +226,14 @@ impl Transcoder<'_> {
         let mut previous = None::<Cow<'_, [u8]>>;
         let mut has_more = self.json.open(*b"{}")?;
         while has_more {
-            let key =
-                self.json.key().filter(|key| previous.as_ref().is_none_or(|previous| previous < key))?;
-            buffers.scratch.put_bytes(1, &key);
-            self.value(2, item, path, buffers.swapped())?;
+            let key = self.json.key()?;
+            if previous.as_ref().is_some_and(|previous| *previous >= key) {
+                return None;
+            }
+
+            // An entry is built in the scratch buffer, because its length precedes it.
+            buffers.scratch.put_bytes(MAP_KEY_FIELD, &key);
+            self.value(MAP_VALUE_FIELD, item, path, buffers.swapped())?;
             buffers.out.put_bytes(number, buffers.scratch.get(start..)?);
             buffers.scratch.truncate(start);
             has_more = self.json.next(b'}')?;

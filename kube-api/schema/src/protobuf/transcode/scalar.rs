@@ -7,6 +7,9 @@ use jiff::tz::Offset;
 use kube_api_values::json::escape_html;
 
 use super::JsonScanner;
+use crate::protobuf::special::{
+    INT_FIELD, NANOS_FIELD, SECONDS_FIELD, STRING_FIELD, TYPE_FIELD, WRAPPED_FIELD,
+};
 use crate::protobuf::table::ProtobufFieldType;
 use crate::protobuf::wire::{WireBuffer, delimited_length, varint_length};
 
@@ -39,21 +42,27 @@ pub(super) fn transcode(
 /// Writes a message whose only field is `bytes`.
 fn put_wrapped(out: &mut Vec<u8>, number: u32, bytes: &[u8]) {
     out.put_header(number, delimited_length(bytes.len()));
-    out.put_bytes(1, bytes);
+    out.put_bytes(WRAPPED_FIELD, bytes);
 }
 
 fn put_int_or_string(out: &mut Vec<u8>, number: u32, integer: u64, text: Option<&[u8]>) {
     let bytes = text.unwrap_or_default();
-    out.put_header(number, 3 + varint_length(integer) + delimited_length(bytes.len()));
-    out.put_number(1, text.is_some().into());
-    out.put_number(2, integer);
-    out.put_bytes(3, bytes);
+    let ty = u64::from(text.is_some());
+    out.put_header(number, number_length(ty) + number_length(integer) + delimited_length(bytes.len()));
+    out.put_number(TYPE_FIELD, ty);
+    out.put_number(INT_FIELD, integer);
+    out.put_bytes(STRING_FIELD, bytes);
 }
 
 fn put_time(out: &mut Vec<u8>, number: u32, seconds: u64) {
-    out.put_header(number, 3 + varint_length(seconds));
-    out.put_number(1, seconds);
-    out.put_number(2, 0);
+    out.put_header(number, number_length(seconds) + number_length(0));
+    out.put_number(SECONDS_FIELD, seconds);
+    out.put_number(NANOS_FIELD, 0);
+}
+
+/// Returns the size of a varint field with a one-byte tag.
+fn number_length(value: u64) -> usize {
+    1 + varint_length(value)
 }
 
 /// Parses a time from 1970 on in the form `2006-01-02T15:04:05Z`.
@@ -61,9 +70,20 @@ fn unix_seconds(text: &[u8]) -> Option<u64> {
     let &[_, _, _, _, b'-', _, _, b'-', _, _, b'T', _, _, b':', _, _, b':', _, _, b'Z'] = text else {
         return None;
     };
-    let digit = |at: usize| text[at].is_ascii_digit().then(|| (text[at] - b'0').cast_signed());
-    let pair = |at: usize| Some(digit(at)? * 10 + digit(at + 1)?);
-    let year = i16::from(pair(0)?) * 100 + i16::from(pair(2)?);
-    let time = DateTime::new(year, pair(5)?, pair(8)?, pair(11)?, pair(14)?, pair(17)?, 0).ok()?;
+
+    let year = i16::from(two_digits(text, 0)?) * 100 + i16::from(two_digits(text, 2)?);
+    let month = two_digits(text, 5)?;
+    let day = two_digits(text, 8)?;
+    let hour = two_digits(text, 11)?;
+    let minute = two_digits(text, 14)?;
+    let second = two_digits(text, 17)?;
+
+    let time = DateTime::new(year, month, day, hour, minute, second, 0).ok()?;
     Offset::UTC.to_timestamp(time).ok()?.as_second().try_into().ok()
+}
+
+#[inline]
+fn two_digits(text: &[u8], offset: usize) -> Option<i8> {
+    let &[tens @ b'0'..=b'9', ones @ b'0'..=b'9'] = text.get(offset..offset + 2)? else { return None };
+    Some(((tens - b'0') * 10 + (ones - b'0')).cast_signed())
 }
