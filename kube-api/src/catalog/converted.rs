@@ -51,13 +51,17 @@ impl ConvertedWatchCaches {
 
     /// Terminates all open watches.
     pub(super) fn terminate_watches(&self) {
-        self.caches.lock().values().for_each(WatchCache::terminate_watchers);
+        for cache in self.caches.lock().values() {
+            cache.terminate_watchers();
+        }
     }
 
     /// Stops all the caches and terminates their watches.
     pub(super) fn shut_down(&self) {
         let caches = std::mem::take(&mut *self.caches.lock());
         self.stop.cancel();
-        caches.into_values().for_each(|cache| cache.stop());
+        for cache in caches.into_values() {
+            cache.stop();
+        }
     }
 }

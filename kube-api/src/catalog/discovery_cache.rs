@@ -13,7 +13,13 @@ use crate::catalog::openapi::Document;
 
 /// The encoded aggregated discovery documents of `/apis` and `/api` in each format, built on first use.
 #[derive(Debug, Default)]
-pub(crate) struct DiscoveryCache([[OnceLock<Document>; ResponseFormat::ALL.len()]; 2]);
+pub(crate) struct DiscoveryCache {
+    core_group: DocumentPerFormat,
+    named_groups: DocumentPerFormat,
+}
+
+/// One document for each format, in the order of [`ResponseFormat::ALL`].
+type DocumentPerFormat = [OnceLock<Document>; ResponseFormat::ALL.len()];
 
 impl DiscoveryCache {
     /// Returns the aggregated discovery document for `/api` if `core` is set, otherwise for `/apis`.
@@ -24,8 +30,7 @@ impl DiscoveryCache {
         core: bool,
         format: ResponseFormat,
     ) -> &Document {
-        let [groups, core_group] = &self.0;
-        let slots = if core { core_group } else { groups };
+        let slots = if core { &self.core_group } else { &self.named_groups };
         let at = ResponseFormat::ALL.iter().position(|candidate| *candidate == format).unwrap_or_default();
         slots[at].get_or_init(|| Document::encode(&discovery::aggregated(kinds, apis, core), format))
     }

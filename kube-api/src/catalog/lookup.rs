@@ -23,8 +23,11 @@ use super::ApiStateReader;
 impl ApiStateReader {
     /// Returns the watch cache of a kind, if its objects are byte-identical to those in the store.
     pub(crate) fn verbatim_cache(&self, kind: &Kind) -> Option<WatchCache> {
-        let is_verbatim = !kind.converts() && kind.converter().is_none();
-        self.catalog().cache(kind).filter(|_| is_verbatim && !kind.rules.lifecycle().expires).cloned()
+        let is_converted = kind.converts() || kind.converter().is_some();
+        if is_converted || kind.rules.lifecycle().expires {
+            return None;
+        }
+        self.catalog().cache(kind).cloned()
     }
 
     /// Returns a decoded object from the watch cache, or from the store on a cache miss.
@@ -38,23 +41,26 @@ impl ApiStateReader {
         let Some(kind) = self.catalog().resource(group, plural) else { return Ok(None) };
         let key = keys::key(&kind, namespace, name);
         let cached = self.verbatim_cache(&kind).and_then(|cache| cache.get_with_own_writes(&key));
-        let decoded = cached
-            .map(|cached| self.decode_cache.get_or_decode(&kind, key, cached.revision, || cached.into()));
-        // A terminating object may already be deleted and recreated under the same name, so read it from the store.
-        match decoded.filter(|object| !is_deleting(object)) {
-            Some(decoded) => Ok(Some(decoded)),
-            None => self.lookup(group, plural, namespace, name).await,
+        if let Some(cached) = cached {
+            let object = self.decode_cached(&kind, key, cached);
+            // A terminating object may already be deleted and recreated under the same name, so it is read
+            // from the store.
+            if !is_deleting(&object) {
+                return Ok(Some(object));
+            }
         }
+        self.lookup(group, plural, namespace, name).await
     }
 
     /// Lists objects from the watch cache, in one namespace or in all. Returns `None` if the store must be
     /// read instead.
     fn list_cached(&self, kind: &Kind, namespace: &str) -> Option<Vec<Arc<Value>>> {
         let found = self.verbatim_cache(kind)?.list_with_own_writes(&keys::prefix(kind, namespace))?;
-        let value = |(key, cached): (Bytes, VersionedObject)| {
-            self.decode_cache.get_or_decode(kind, key, cached.revision, || cached.into())
-        };
-        Some(found.into_iter().map(value).collect())
+        Some(found.into_iter().map(|(key, cached)| self.decode_cached(kind, key, cached)).collect())
+    }
+
+    fn decode_cached(&self, kind: &Kind, key: Bytes, cached: VersionedObject) -> Arc<Value> {
+        self.decode_cache.get_or_decode(kind, key, cached.revision, || cached.into())
     }
 
     /// Converts an object read from the store to the version of `kind`.
@@ -125,16 +131,15 @@ impl Lookup for ApiStateReader {
         namespace: &str,
         name: &str,
     ) -> Result<Option<Arc<Value>>> {
-        let decoded = self.catalog().resource(group, plural).and_then(|kind| {
-            let cached =
-                self.verbatim_cache(&kind)?.get_with_own_writes(&keys::key(&kind, namespace, name))?;
-            Some(StoredObject::from(cached).live(&kind).ok()?.object)
-        });
-
-        match decoded.filter(|object| !is_deleting(object)) {
-            Some(decoded) => Ok(Some(Arc::new(decoded))),
-            None => self.lookup(group, plural, namespace, name).await,
+        if let Some(kind) = self.catalog().resource(group, plural)
+            && let Some(cache) = self.verbatim_cache(&kind)
+            && let Some(cached) = cache.get_with_own_writes(&keys::key(&kind, namespace, name))
+            && let Ok(live) = StoredObject::from(cached).live(&kind)
+            && !is_deleting(&live.object)
+        {
+            return Ok(Some(Arc::new(live.object)));
         }
+        self.lookup(group, plural, namespace, name).await
     }
 
     /// Reads an object's labels from the watch cache, or from the store if the cache has not seen the object yet.

@@ -128,14 +128,20 @@ impl ApiStateReader {
 /// Rejects field selectors on fields that the kind does not support.
 pub(crate) fn validate_field_selector(kind: &Kind, options: &ListOptions) -> Result<()> {
     let has_default_fields = kind.fields.is_empty() && kind.open_api.as_deref().is_none();
-    let is_default = |name: &str| has_default_fields && name == "metadata.namespace";
-    let unknown = |name: &&str| kind.field_pointer(name).is_none() && !is_default(name);
 
-    match options.fields.requirements.iter().map(|requirement| requirement.field.as_str()).find(unknown) {
-        Some(name) if has_default_fields => Err(Error::bad_request(format!(
-            "{name:?} is not a known field selector: only \"metadata.name\", \"metadata.namespace\""
-        ))),
-        Some(name) => Err(Error::bad_request(format!("field label not supported: {name}"))),
-        None => Ok(()),
+    for requirement in &options.fields.requirements {
+        let name = requirement.field.as_str();
+        if kind.field_pointer(name).is_some() {
+            continue;
+        }
+        if !has_default_fields {
+            return Err(Error::bad_request(format!("field label not supported: {name}")));
+        }
+        if name != "metadata.namespace" {
+            return Err(Error::bad_request(format!(
+                "{name:?} is not a known field selector: only \"metadata.name\", \"metadata.namespace\""
+            )));
+        }
     }
+    Ok(())
 }

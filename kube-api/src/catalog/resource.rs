@@ -13,7 +13,9 @@ use super::converted::ConvertedWatchCaches;
 pub(super) type StorageResourceKey = (Option<Cow<'static, str>>, Cow<'static, str>);
 
 pub(super) fn storage_resource_key(kind: &Kind) -> StorageResourceKey {
-    (Some(kind.storage.group.clone()).filter(|group| !group.is_empty()), kind.storage.plural.clone())
+    let storage = &kind.storage;
+    let group = if storage.group.is_empty() { None } else { Some(storage.group.clone()) };
+    (group, storage.plural.clone())
 }
 
 /// The API versions of a resource and the watch cache that they share.

@@ -58,26 +58,50 @@ fn discovery_order(kind: &Kind) -> impl Ord + use<> {
     (kind.group.clone(), version_priority(&kind.version), kind.plural.clone())
 }
 
+/// The kinds that some CRDs add to the catalog.
+struct CustomKinds {
+    /// The served versions, in discovery order.
+    served: Vec<Arc<Kind>>,
+    /// The storage versions, which need not be served.
+    stored: Vec<Arc<Kind>>,
+}
+
+impl CustomKinds {
+    fn iter(&self) -> impl Iterator<Item = &Arc<Kind>> {
+        self.served.iter().chain(&self.stored)
+    }
+
+    fn is_empty(&self) -> bool {
+        self.served.is_empty() && self.stored.is_empty()
+    }
+}
+
 impl CatalogSources {
-    /// Returns the served kinds of these CRDs in discovery order, and their storage versions.
-    fn crd_kinds<'a>(&self, crds: impl Iterator<Item = &'a Arc<CrdKinds>>) -> [Vec<Arc<Kind>>; 2] {
+    /// Returns the kinds of these CRDs that do not conflict with a built-in kind.
+    fn crd_kinds<'a>(&self, crds: impl Iterator<Item = &'a Arc<CrdKinds>>) -> CustomKinds {
         let mut served = Vec::new();
         let mut stored = Vec::new();
         for crd in crds {
             served.extend(crd.served.iter().filter(|kind| self.is_conflict_free(kind)).cloned());
-            stored.extend(crd.storage.iter().filter(|kind| self.is_conflict_free(kind)).cloned());
+            if let Some(kind) = &crd.storage
+                && self.is_conflict_free(kind)
+            {
+                stored.push(Arc::clone(kind));
+            }
         }
         served.sort_by_cached_key(|kind| discovery_order(kind));
-        [served, stored]
+        CustomKinds { served, stored }
     }
 
     fn aggregated_apis(&self) -> AggregatedApis {
-        // A fallback gives way to a Service for any version of its group, or clients would prefer its newer version.
-        let is_replaced = |api: &AggregatedApi| {
-            !api.is_auto_registered && self.remote.iter().any(|remote| remote.group == api.group)
-        };
-        let in_process = self.in_process.iter().filter(|api| !is_replaced(api));
+        let in_process = self.in_process.iter().filter(|api| !self.is_replaced_fallback(api));
         AggregatedApis::new(self.remote.iter().chain(in_process))
+    }
+
+    /// Whether an in-process API is a fallback that a Service replaces. A Service for any version of the group
+    /// counts, because clients would otherwise prefer the fallback's newer version.
+    fn is_replaced_fallback(&self, api: &AggregatedApi) -> bool {
+        !api.is_auto_registered && self.remote.iter().any(|remote| remote.group == api.group)
     }
 
     /// Whether no built-in kind has the same name or storage resource. A CRD must not replace a built-in
@@ -163,25 +187,42 @@ impl SharedCatalog {
     /// installing a CRD costs about the same however many there are.
     pub(crate) fn update_crd_kinds(&self, changes: &[CrdKindsChange]) {
         let mut sources = self.sources.lock();
-        let replace = |(key, new): &CrdKindsChange| match new {
-            Some(new) => sources.crds.insert(key.clone(), Arc::clone(new)),
-            None => sources.crds.remove(key),
-        };
-        let replaced: Vec<_> = changes.iter().filter_map(replace).collect();
-        let removed = sources.crd_kinds(replaced.iter()).concat();
-        let [served, stored] = sources.crd_kinds(changes.iter().filter_map(|(_, new)| new.as_ref()));
-        if removed.is_empty() && served.is_empty() && stored.is_empty() {
+        let mut replaced = Vec::new();
+        for (key, new) in changes {
+            let old = match new {
+                Some(new) => sources.crds.insert(key.clone(), Arc::clone(new)),
+                None => sources.crds.remove(key),
+            };
+            if let Some(old) = old {
+                replaced.push(old);
+            }
+        }
+
+        let removed = sources.crd_kinds(replaced.iter());
+        let added = sources.crd_kinds(changes.iter().filter_map(|(_, new)| new.as_ref()));
+        if removed.is_empty() && added.is_empty() {
             return;
         }
+
         let before = self.current();
         let mut kinds = Kinds::clone(&before.kinds);
-        let mut resources = before.resources.clone();
-        removed.iter().for_each(|kind| kinds.remove(kind));
+        for kind in removed.iter() {
+            kinds.remove(kind);
+        }
+        // The built-in kinds come first and keep their own order.
         let first_crd = sources.builtin.iter().count();
-        served.iter().for_each(|kind| kinds.insert_sorted(Arc::clone(kind), first_crd, discovery_order));
+        for kind in &added.served {
+            kinds.insert_sorted(Arc::clone(kind), first_crd, discovery_order);
+        }
+
+        // The resource of an updated CRD is removed and added again, with its watch cache if that still fits.
+        let mut resources = before.resources.clone();
         let obsolete: HashSet<_> = removed.iter().map(|kind| storage_resource_key(kind)).collect();
-        obsolete.iter().for_each(|key| resources.set(key.clone(), None));
-        self.add_resources(served.iter().chain(&stored), &before, &mut resources);
+        for key in &obsolete {
+            resources.set(key.clone(), None);
+        }
+        self.add_resources(added.iter(), &before, &mut resources);
+
         self.publish(&sources, kinds, resources, obsolete.iter());
     }
 
@@ -189,7 +230,7 @@ impl SharedCatalog {
     fn rebuild(&self, sources: &CatalogSources) {
         let before = self.current();
         let mut resources = SharedMap::default();
-        let [served, stored] = sources.crd_kinds(sources.crds.values());
+        let CustomKinds { served, stored } = sources.crd_kinds(sources.crds.values());
         let kinds = Kinds::new(sources.builtin.iter().cloned().chain(served));
         self.add_resources(kinds.iter().chain(&stored), &before, &mut resources);
         self.publish(sources, kinds, resources, before.resources.entries().map(|(key, _)| key));
@@ -216,10 +257,11 @@ impl SharedCatalog {
         });
         *self.current.write() = Arc::clone(&after);
         self.changes.send_replace(());
+
+        // The caches stop after the swap, so that a client whose watch ends reconnects to the new catalog.
         for key in changed {
-            let (Some(resource), next) = (before.resources.get(key), after.resources.get(key)) else {
-                continue;
-            };
+            let Some(resource) = before.resources.get(key) else { continue };
+            let next = after.resources.get(key);
             if !next.is_some_and(|next| next.cache.ptr_eq(&resource.cache)) {
                 resource.cache.stop();
             }

@@ -37,24 +37,25 @@ pub(crate) fn find_group(groups: &[GroupVersion], name: &str) -> Option<Value> {
 }
 
 fn group(group: &GroupVersion) -> Value {
-    let version = |v: &String| json!({"groupVersion": format!("{}/{v}", group.group), "version": v});
-    json!({
-        "name": group.group,
-        "versions": group.versions.iter().map(version).collect::<Vec<_>>(),
-        "preferredVersion": group.versions.first().map(version),
-    })
+    let versions: Vec<Value> = group
+        .versions
+        .iter()
+        .map(|version| json!({"groupVersion": format!("{}/{version}", group.group), "version": version}))
+        .collect();
+    json!({"name": group.group, "versions": versions, "preferredVersion": versions.first()})
 }
 
 /// Builds the `/api/v1` or `/apis/GROUP/VERSION` response, which lists resources and subresources. Returns
 /// `None` if the version does not exist.
 pub(crate) fn api_resource_list(kinds: &Kinds, group: &str, version: &str) -> Option<Value> {
-    let mut kinds = Vec::from_iter(kinds.of_version(group, version));
+    let mut kinds: Vec<_> = kinds.of_version(group, version).collect();
     kinds.sort_by(|a, b| a.plural.cmp(&b.plural));
 
-    let resources: Vec<Value> = kinds
-        .into_iter()
-        .flat_map(|kind| std::iter::once(resource(kind)).chain(subresource_entries(kind)))
-        .collect();
+    let mut resources = Vec::new();
+    for kind in kinds {
+        resources.push(resource(kind));
+        resources.extend(subresource_entries(kind));
+    }
     if resources.is_empty() {
         return None;
     }
@@ -83,15 +84,20 @@ fn resource(kind: &Kind) -> Value {
         "kind": kind.kind,
         "verbs": verbs(kind),
     });
-    for (key, names) in [("shortNames", &kind.short_names), ("categories", &kind.categories)] {
-        if !names.is_empty() {
-            value[key] = json!(names);
-        }
-    }
+    add_short_names_and_categories(&mut value, kind);
     if !kind.is_virtual {
         value["storageVersionHash"] = storage_version_hash(kind).into();
     }
     value
+}
+
+fn add_short_names_and_categories(resource: &mut Value, kind: &Kind) {
+    if !kind.short_names.is_empty() {
+        resource["shortNames"] = json!(kind.short_names);
+    }
+    if !kind.categories.is_empty() {
+        resource["categories"] = json!(kind.categories);
+    }
 }
 
 /// Computes `storageVersionHash`, an opaque value that clients compare to detect a change of the storage version.
@@ -128,32 +134,42 @@ pub(crate) fn aggregated(kinds: &Kinds, apis: &AggregatedApis, core: bool) -> Va
     } else {
         apis.groups(kinds)
     };
+
     let mut by_group: HashMap<&str, Vec<&Kind>> = HashMap::new();
-    kinds.iter().for_each(|kind| by_group.entry(&kind.group).or_default().push(kind));
-    let item = |group: &GroupVersion| {
-        aggregated_group(
-            by_group.get(group.group.as_str()).map(Vec::as_slice).unwrap_or_default(),
-            apis,
-            group,
-        )
-    };
-    let items: Vec<Value> = groups.iter().map(item).collect();
-    json!({"kind": "APIGroupDiscoveryList", "apiVersion": "apidiscovery.k8s.io/v2", "metadata": {}, "items": items})
+    for kind in kinds.iter() {
+        by_group.entry(&kind.group).or_default().push(kind);
+    }
+
+    let mut items = Vec::with_capacity(groups.len());
+    for group in &groups {
+        let kinds = by_group.get(group.group.as_str()).map(Vec::as_slice).unwrap_or_default();
+        items.push(aggregated_group(kinds, apis, group));
+    }
+    json!({
+        "kind": "APIGroupDiscoveryList",
+        "apiVersion": "apidiscovery.k8s.io/v2",
+        "metadata": {},
+        "items": items,
+    })
 }
 
 fn aggregated_group(kinds: &[&Kind], apis: &AggregatedApis, group: &GroupVersion) -> Value {
-    let version = |version: &String| {
-        if let Some(entry) = apis.discovery(&group.group, version) {
-            return entry;
-        }
-        let mut resources: Vec<Value> =
-            kinds.iter().filter(|kind| kind.version == *version).map(|kind| aggregated_kind(kind)).collect();
-        resources.sort_by(|a, b| a["resource"].as_str().cmp(&b["resource"].as_str()));
-        json!({"version": version, "resources": resources, "freshness": "Current"})
-    };
-    let versions: Vec<Value> = group.versions.iter().map(version).collect();
+    // An aggregated API takes precedence over the local kinds of the same group version.
+    let versions: Vec<Value> = group
+        .versions
+        .iter()
+        .map(|version| apis.discovery(&group.group, version).unwrap_or_else(|| local_version(kinds, version)))
+        .collect();
     let metadata = if group.group.is_empty() { json!({}) } else { json!({"name": group.group}) };
     json!({"metadata": metadata, "versions": versions})
+}
+
+/// Builds the aggregated discovery entry of a version that this server serves itself.
+fn local_version(kinds: &[&Kind], version: &str) -> Value {
+    let mut resources: Vec<Value> =
+        kinds.iter().filter(|kind| kind.version == version).map(|kind| aggregated_kind(kind)).collect();
+    resources.sort_by(|a, b| a["resource"].as_str().cmp(&b["resource"].as_str()));
+    json!({"version": version, "resources": resources, "freshness": "Current"})
 }
 
 fn aggregated_kind(kind: &Kind) -> Value {
@@ -164,11 +180,7 @@ fn aggregated_kind(kind: &Kind) -> Value {
         "singularResource": kind.singular,
         "verbs": verbs(kind),
     });
-    for (key, names) in [("shortNames", &kind.short_names), ("categories", &kind.categories)] {
-        if !names.is_empty() {
-            value[key] = json!(names);
-        }
-    }
+    add_short_names_and_categories(&mut value, kind);
     if !kind.subresources.is_empty() {
         value["subresources"] = kind.subresources.iter().map(aggregated_subresource).collect();
     }

@@ -36,8 +36,9 @@ pub(super) fn add_v3_schemas<'a>(kind: &'a Kind, schemas: &mut JsonObject<'a>) {
         schemas.insert(kind.schema.name.clone(), JsonTree::Object(published));
     }
     if !kind.is_virtual {
-        let list = || JsonTree::Parsed(list_schema(OpenApiVersion::V3, kind));
-        schemas.entry(list_name(kind)).or_insert_with(list);
+        schemas
+            .entry(list_name(kind))
+            .or_insert_with(|| JsonTree::Parsed(list_schema(OpenApiVersion::V3, kind)));
     }
 }
 
@@ -107,13 +108,17 @@ fn properties(schema: &mut Value) -> &mut Map<String, Value> {
 
 fn list_schema(spec_version: OpenApiVersion, kind: &Kind) -> Value {
     let mut schema = json!({
-        "description": format!("{} is a list of {}", kind.list_kind(), kind.kind), "type": "object", "required": ["items"],
+        "description": format!("{} is a list of {}", kind.list_kind(), kind.kind),
+        "type": "object",
+        "required": ["items"],
     });
     let names = ["apiVersion", "kind", "metadata"];
     schema["properties"] =
         standard_properties(spec_version, "io.k8s.api.core.v1.ConfigMapList", &names).into();
     schema["properties"]["items"] = json!({
-        "type": "array", "items": spec_version.reference(&kind.schema.name), "description": format!("List of {}.", kind.plural),
+        "type": "array",
+        "items": spec_version.reference(&kind.schema.name),
+        "description": format!("List of {}.", kind.plural),
     });
     schema["x-kubernetes-group-version-kind"] = group_version_kind(kind, &kind.list_kind());
     schema
@@ -126,19 +131,26 @@ fn publish_schema(spec_version: OpenApiVersion, schema: &mut Value) {
     match spec_version {
         OpenApiVersion::V2 => downgrade_to_v2(map),
         OpenApiVersion::V3 => {
-            if map.get(INT_OR_STRING) == Some(&Value::Bool(true)) && !map.contains_key("anyOf") {
+            if is_set(map, INT_OR_STRING) && !map.contains_key("anyOf") {
                 map.insert("anyOf".to_owned(), json!([{"type": "integer"}, {"type": "string"}]));
             }
         }
     }
+
     for keyword in ["items", "additionalProperties"] {
-        map.get_mut(keyword).into_iter().for_each(|schema| publish_schema(spec_version, schema));
+        if let Some(nested) = map.get_mut(keyword) {
+            publish_schema(spec_version, nested);
+        }
     }
     if let Some(Value::Object(properties)) = map.get_mut("properties") {
-        properties.values_mut().for_each(|schema| publish_schema(spec_version, schema));
+        for property in properties.values_mut() {
+            publish_schema(spec_version, property);
+        }
     }
-    let is = |keyword: &str| map.get(keyword) == Some(&Value::Bool(true));
-    if is(EMBEDDED_RESOURCE) && !(spec_version == OpenApiVersion::V2 && is(PRESERVE_UNKNOWN_FIELDS)) {
+
+    // With v2, kubectl would reject the preserved fields if any properties were listed.
+    let must_omit_properties = spec_version == OpenApiVersion::V2 && is_set(map, PRESERVE_UNKNOWN_FIELDS);
+    if is_set(map, EMBEDDED_RESOURCE) && !must_omit_properties {
         expand_embedded_resource(spec_version, schema);
     }
 }
@@ -157,33 +169,45 @@ fn expand_embedded_resource(spec_version: OpenApiVersion, schema: &mut Value) {
 
 /// Removes the keywords that OpenAPI v2 lacks, and those that would then make kubectl's validation too strict.
 fn downgrade_to_v2(map: &mut Map<String, Value>) {
-    let is = |map: &Map<String, Value>, keyword: &str| map.get(keyword) == Some(&Value::Bool(true));
-    let is_nullable = is(map, "nullable");
-    let preserves = is(map, PRESERVE_UNKNOWN_FIELDS);
-    let mut remove = |keywords: &[&str]| keywords.iter().for_each(|keyword| _ = map.remove(*keyword));
-    remove(&["allOf", "oneOf", "anyOf", "not"]);
-    if is_nullable {
-        remove(&["type", "nullable", "items", "properties"]);
+    let preserves_unknown = is_set(map, PRESERVE_UNKNOWN_FIELDS);
+    remove_keywords(map, &["allOf", "oneOf", "anyOf", "not"]);
+    if is_set(map, "nullable") {
+        remove_keywords(map, &["type", "nullable", "items", "properties"]);
     }
-    if preserves {
-        remove(&["items", "properties"]);
+    if preserves_unknown {
+        remove_keywords(map, &["items", "properties"]);
     }
+
     let ty = map.get("type").and_then(Value::as_str).unwrap_or_default();
-    if (ty == "array" && !map.contains_key("items")) || (ty == "object" && preserves) {
+    if (ty == "array" && !map.contains_key("items")) || (ty == "object" && preserves_unknown) {
         map.remove("type");
     }
-    let nullable = |schema: Option<&Value>| {
-        schema.is_some_and(|schema| schema.get("nullable") == Some(&Value::Bool(true)))
-    };
-    let clears_required = nullable(map.get("additionalProperties"));
+
+    // OpenAPI v2 cannot express that a required field may be null, so such a field becomes optional.
+    let has_nullable_values = map.get("additionalProperties").is_some_and(is_nullable);
     let properties = map.get("properties").cloned().unwrap_or_default();
     if let Some(Value::Array(required)) = map.get_mut("required") {
         required.retain(|name| {
-            !clears_required && !nullable(name.as_str().and_then(|name| properties.get(name)))
+            let property = name.as_str().and_then(|name| properties.get(name));
+            !has_nullable_values && !property.is_some_and(is_nullable)
         });
         if required.is_empty() {
             map.remove("required");
         }
+    }
+}
+
+fn is_set(schema: &Map<String, Value>, keyword: &str) -> bool {
+    schema.get(keyword) == Some(&Value::Bool(true))
+}
+
+fn is_nullable(schema: &Value) -> bool {
+    schema["nullable"] == true
+}
+
+fn remove_keywords(schema: &mut Map<String, Value>, keywords: &[&str]) {
+    for keyword in keywords {
+        schema.remove(*keyword);
     }
 }
 

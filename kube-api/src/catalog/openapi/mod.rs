@@ -5,6 +5,7 @@
 //! document is built on first request and cached. Building the v3 index builds none of them.
 
 mod custom_resources;
+mod gnostic;
 mod json_tree;
 mod parameters;
 mod paths;
@@ -92,33 +93,42 @@ impl OpenApi {
     }
 
     fn specs(&self) -> &GroupVersionSpecs {
-        self.v3.get_or_init(|| {
-            let mut specs: BTreeMap<String, GroupVersionSpec> = BTreeMap::new();
-            let level = self.kinds.level().unwrap_or_default();
-            for kind in self.kinds.iter() {
-                let empty = || GroupVersionSpec { level, ..GroupVersionSpec::default() };
-                specs.entry(group_version_path(kind)).or_insert_with(empty).kinds.push(Arc::clone(kind));
-            }
-            let reuse = |(name, spec): (String, GroupVersionSpec)| {
-                let previous = self.previous_v3.get(&name).filter(|previous| previous.is_same(&spec));
-                (name, previous.cloned().unwrap_or_else(|| Arc::new(spec)))
+        self.v3.get_or_init(|| Arc::new(self.build_specs()))
+    }
+
+    fn build_specs(&self) -> GroupVersionSpecs {
+        let mut kinds_by_path: BTreeMap<String, Vec<Arc<Kind>>> = BTreeMap::new();
+        for kind in self.kinds.iter() {
+            kinds_by_path.entry(group_version_path(kind)).or_default().push(Arc::clone(kind));
+        }
+
+        let level = self.kinds.level().unwrap_or_default();
+        let mut specs = GroupVersionSpecs::new();
+        for (path, kinds) in kinds_by_path {
+            let spec = GroupVersionSpec { level, kinds, ..GroupVersionSpec::default() };
+            // An unchanged group version keeps the hash and the document that may already have been built.
+            let spec = match self.previous_v3.get(&path) {
+                Some(previous) if previous.is_same(&spec) => Arc::clone(previous),
+                _ => Arc::new(spec),
             };
-            Arc::new(specs.into_iter().map(reuse).collect())
-        })
+            specs.insert(path, spec);
+        }
+        specs
     }
 
     /// Returns the `/openapi/v3` index, which links to the document of each group version.
     pub(crate) fn v3_index(&self) -> Bytes {
-        let build = || {
-            let entry = |(name, place): (&String, &Arc<GroupVersionSpec>)| {
-                let url = format!("/openapi/v3/{name}?hash={}", place.hash());
-                (name.clone(), json!({"serverRelativeURL": url}))
-            };
-            let mut paths: Map<String, Value> = self.specs().iter().map(entry).collect();
-            paths.extend(self.aggregated_apis.iter().filter_map(|api| api.openapi_v3()));
-            Bytes::from(json!({"paths": paths}).to_string())
-        };
-        self.index.get_or_init(build).clone()
+        self.index.get_or_init(|| self.build_v3_index()).clone()
+    }
+
+    fn build_v3_index(&self) -> Bytes {
+        let mut paths = Map::new();
+        for (path, spec) in self.specs() {
+            let url = format!("/openapi/v3/{path}?hash={}", spec.hash());
+            paths.insert(path.clone(), json!({"serverRelativeURL": url}));
+        }
+        paths.extend(self.aggregated_apis.iter().filter_map(|api| api.openapi_v3()));
+        Bytes::from(json!({"paths": paths}).to_string())
     }
 
     /// Returns the v3 document of a group version path, such as `api/v1` or `apis/apps/v1`, or `None` if that
@@ -137,7 +147,10 @@ impl OpenApi {
         self.v2.get_or_init(|| {
             let kinds: Vec<&Kind> = self.kinds.iter().map(Arc::as_ref).collect();
             let mut hasher = Sha256::new();
-            self.specs().values().for_each(|spec| hasher.update(spec.hash()));
+            for spec in self.specs().values() {
+                hasher.update(spec.hash());
+            }
+
             let mut value = v2_document(self.kinds.level().unwrap_or_default(), &kinds);
             for portion in self.aggregated_apis.iter().filter_map(|api| api.openapi_v2()) {
                 hasher.update(portion.to_string());
@@ -201,7 +214,9 @@ fn group_version_path(kind: &Kind) -> String {
 
 fn v2_document(level: Level, kinds: &[&Kind]) -> Value {
     let mut schemas = definition_schemas(OpenApiVersion::V2, level, kinds);
-    kinds.iter().for_each(|kind| custom_resources::add_v2_schemas(kind, &mut schemas));
+    for kind in kinds {
+        custom_resources::add_v2_schemas(kind, &mut schemas);
+    }
 
     // `json!` would copy the large parts.
     let mut document = json!({"swagger": "2.0", "info": info(level)});
@@ -212,7 +227,9 @@ fn v2_document(level: Level, kinds: &[&Kind]) -> Value {
 
 fn v3_document(level: Level, kinds: &[&Kind]) -> Bytes {
     let mut schemas = parsed_fields(definition_schemas(OpenApiVersion::V3, level, kinds));
-    kinds.iter().for_each(|kind| custom_resources::add_v3_schemas(kind, &mut schemas));
+    for kind in kinds {
+        custom_resources::add_v3_schemas(kind, &mut schemas);
+    }
 
     let paths = path_items(OpenApiVersion::V3, kinds).map(|(path, item)| (path, JsonTree::encode(item)));
     let components = [("schemas".to_owned(), JsonTree::Object(schemas))];
@@ -223,8 +240,8 @@ fn v3_document(level: Level, kinds: &[&Kind]) -> Bytes {
         ("paths", JsonTree::Object(paths.collect())),
     ]);
 
-    let expected_len = |kind: &&Kind| V3_KIND_BYTES + kind.open_api.as_deref().map_or(0, str::len);
-    let mut bytes = Vec::with_capacity(kinds.iter().map(expected_len).sum());
+    let schema_bytes: usize = kinds.iter().filter_map(|kind| kind.open_api.as_deref()).map(str::len).sum();
+    let mut bytes = Vec::with_capacity(kinds.len() * V3_KIND_BYTES + schema_bytes);
     // Encoding cannot fail, because all keys are strings.
     let _ = serde_json::to_writer(&mut bytes, &document);
     bytes.into()

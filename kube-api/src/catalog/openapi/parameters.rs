@@ -4,84 +4,93 @@ use serde_json::Value;
 
 use super::spec_version::OpenApiVersion;
 
-/// The name, type and description of each query parameter.
-const PARAMETERS: &[(&str, &str, &str)] = &[
-    (
-        "allowWatchBookmarks",
-        "boolean",
-        "Asks a watch for events of type BOOKMARK, which carry only a resource version.",
-    ),
-    ("continue", "string", "The token of the previous chunk of a list."),
-    (
-        "dryRun",
-        "string",
-        "When present, indicates that modifications should not be persisted. Valid values are: - All: all dry run stages \
-         will be processed",
-    ),
-    (
-        "fieldManager",
-        "string",
-        "The name of the actor that makes these changes, at most 128 printable characters.",
-    ),
-    ("fieldSelector", "string", "Restricts the objects by their fields. Defaults to everything."),
-    (
-        "fieldValidation",
-        "string",
-        "What to do about unknown and duplicate fields. Valid values are: - Ignore: drop them silently. - Warn: drop them \
-         and send a warning for each. - Strict: fail the request with a BadRequest error.",
-    ),
-    ("force", "boolean", "Takes fields of other managers over when an apply conflicts with them."),
-    ("gracePeriodSeconds", "integer", "Seconds before the object is deleted; 0 deletes immediately."),
-    ("labelSelector", "string", "Restricts the objects by their labels. Defaults to everything."),
-    ("limit", "integer", "The most objects a list returns; more are available with continue."),
-    ("orphanDependents", "boolean", "Deprecated: use propagationPolicy."),
-    ("pretty", "string", "If 'true', then the output is pretty printed."),
-    ("propagationPolicy", "string", "What happens to dependents: 'Orphan', 'Background' or 'Foreground'."),
-    ("resourceVersion", "string", "What resource versions a request may be served from."),
-    ("resourceVersionMatch", "string", "How resourceVersion is applied to a list."),
-    ("sendInitialEvents", "boolean", "Starts a watch with the current objects."),
-    ("timeoutSeconds", "integer", "The duration of a list or watch, in seconds."),
-    ("watch", "boolean", "Watch for changes and return them as a stream of events."),
+/// A query parameter, as it is published.
+#[derive(Debug)]
+pub(super) struct QueryParameter {
+    name: &'static str,
+    /// The OpenAPI type of the value.
+    ty: &'static str,
+    description: &'static str,
+}
+
+pub(super) const LIST: &[QueryParameter] = &[
+    ALLOW_WATCH_BOOKMARKS,
+    CONTINUE,
+    FIELD_SELECTOR,
+    LABEL_SELECTOR,
+    LIMIT,
+    RESOURCE_VERSION,
+    RESOURCE_VERSION_MATCH,
+    SEND_INITIAL_EVENTS,
+    TIMEOUT_SECONDS,
+    WATCH,
+];
+pub(super) const WRITE: &[QueryParameter] = &[DRY_RUN, FIELD_MANAGER, FIELD_VALIDATION];
+pub(super) const PATCH: &[QueryParameter] = &[DRY_RUN, FIELD_MANAGER, FIELD_VALIDATION, FORCE];
+pub(super) const DELETE: &[QueryParameter] =
+    &[DRY_RUN, GRACE_PERIOD_SECONDS, ORPHAN_DEPENDENTS, PROPAGATION_POLICY];
+pub(super) const DELETE_COLLECTION: &[QueryParameter] = &[
+    CONTINUE,
+    DRY_RUN,
+    FIELD_SELECTOR,
+    GRACE_PERIOD_SECONDS,
+    LABEL_SELECTOR,
+    LIMIT,
+    ORPHAN_DEPENDENTS,
+    PROPAGATION_POLICY,
+    RESOURCE_VERSION,
+    RESOURCE_VERSION_MATCH,
+    SEND_INITIAL_EVENTS,
+    TIMEOUT_SECONDS,
 ];
 
-pub(super) const LIST: &[&str] = &[
+const ALLOW_WATCH_BOOKMARKS: QueryParameter = boolean(
     "allowWatchBookmarks",
-    "continue",
-    "fieldSelector",
-    "labelSelector",
-    "limit",
-    "resourceVersion",
-    "resourceVersionMatch",
-    "sendInitialEvents",
-    "timeoutSeconds",
-    "watch",
-];
-pub(super) const WRITE: &[&str] = &["dryRun", "fieldManager", "fieldValidation"];
-pub(super) const PATCH: &[&str] = &["dryRun", "fieldManager", "fieldValidation", "force"];
-pub(super) const DELETE: &[&str] = &["dryRun", "gracePeriodSeconds", "orphanDependents", "propagationPolicy"];
-pub(super) const DELETE_COLLECTION: &[&str] = &[
-    "continue",
+    "Asks a watch for events of type BOOKMARK, which carry only a resource version.",
+);
+const CONTINUE: QueryParameter = string("continue", "The token of the previous chunk of a list.");
+const DRY_RUN: QueryParameter = string(
     "dryRun",
-    "fieldSelector",
-    "gracePeriodSeconds",
-    "labelSelector",
-    "limit",
-    "orphanDependents",
-    "propagationPolicy",
-    "resourceVersion",
-    "resourceVersionMatch",
-    "sendInitialEvents",
-    "timeoutSeconds",
-];
+    "When present, indicates that modifications should not be persisted. Valid values are: - All: all dry run stages \
+     will be processed",
+);
+const FIELD_MANAGER: QueryParameter = string(
+    "fieldManager",
+    "The name of the actor that makes these changes, at most 128 printable characters.",
+);
+const FIELD_SELECTOR: QueryParameter =
+    string("fieldSelector", "Restricts the objects by their fields. Defaults to everything.");
+const FIELD_VALIDATION: QueryParameter = string(
+    "fieldValidation",
+    "What to do about unknown and duplicate fields. Valid values are: - Ignore: drop them silently. - Warn: drop them \
+     and send a warning for each. - Strict: fail the request with a BadRequest error.",
+);
+const FORCE: QueryParameter =
+    boolean("force", "Takes fields of other managers over when an apply conflicts with them.");
+const GRACE_PERIOD_SECONDS: QueryParameter =
+    integer("gracePeriodSeconds", "Seconds before the object is deleted; 0 deletes immediately.");
+const LABEL_SELECTOR: QueryParameter =
+    string("labelSelector", "Restricts the objects by their labels. Defaults to everything.");
+const LIMIT: QueryParameter =
+    integer("limit", "The most objects a list returns; more are available with continue.");
+const ORPHAN_DEPENDENTS: QueryParameter = boolean("orphanDependents", "Deprecated: use propagationPolicy.");
+const PRETTY: QueryParameter = string("pretty", "If 'true', then the output is pretty printed.");
+const PROPAGATION_POLICY: QueryParameter =
+    string("propagationPolicy", "What happens to dependents: 'Orphan', 'Background' or 'Foreground'.");
+const RESOURCE_VERSION: QueryParameter =
+    string("resourceVersion", "What resource versions a request may be served from.");
+const RESOURCE_VERSION_MATCH: QueryParameter =
+    string("resourceVersionMatch", "How resourceVersion is applied to a list.");
+const SEND_INITIAL_EVENTS: QueryParameter =
+    boolean("sendInitialEvents", "Starts a watch with the current objects.");
+const TIMEOUT_SECONDS: QueryParameter =
+    integer("timeoutSeconds", "The duration of a list or watch, in seconds.");
+const WATCH: QueryParameter = boolean("watch", "Watch for changes and return them as a stream of events.");
 
-/// Builds the named query parameters.
-pub(super) fn query(spec_version: OpenApiVersion, names: &[&str]) -> Vec<Value> {
-    let find_parameter = |name: &&str| PARAMETERS.iter().find(|(n, ..)| n == name);
-    names
-        .iter()
-        .filter_map(find_parameter)
-        .map(|(name, ty, text)| spec_version.parameter("query", name, ty, text))
-        .collect()
+impl QueryParameter {
+    pub(super) fn to_json(&self, spec_version: OpenApiVersion) -> Value {
+        spec_version.parameter("query", self.name, self.ty, self.description)
+    }
 }
 
 /// Builds the parameters shared by all operations on a path.
@@ -94,6 +103,18 @@ pub(super) fn for_path(spec_version: OpenApiVersion, kind: &str, path: &str) -> 
         let text = "object name and auth scope, such as for teams and projects";
         parameters.push(spec_version.parameter("path", "namespace", "string", text));
     }
-    parameters.extend(query(spec_version, &["pretty"]));
+    parameters.push(PRETTY.to_json(spec_version));
     parameters
+}
+
+const fn boolean(name: &'static str, description: &'static str) -> QueryParameter {
+    QueryParameter { name, ty: "boolean", description }
+}
+
+const fn integer(name: &'static str, description: &'static str) -> QueryParameter {
+    QueryParameter { name, ty: "integer", description }
+}
+
+const fn string(name: &'static str, description: &'static str) -> QueryParameter {
+    QueryParameter { name, ty: "string", description }
 }

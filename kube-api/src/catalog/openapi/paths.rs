@@ -6,6 +6,7 @@ use kube_api_schema::schema;
 use kube_api_schema::schema::SchemaRef;
 use serde_json::{Map, Value, json};
 
+use super::parameters::QueryParameter;
 use super::spec_version::OpenApiVersion;
 use super::{group_version_path, parameters, schemas};
 
@@ -28,8 +29,10 @@ struct OpenApiOperation {
     id_prefix: &'static str,
     /// The value of `x-kubernetes-action`.
     action: &'static str,
-    parameters: &'static [&'static str],
+    parameters: &'static [QueryParameter],
+    /// The media types and the definition name of the request body.
     body: Option<(&'static [&'static str], String)>,
+    /// The status code and description of each successful response.
     responses: &'static [(&'static str, &'static str)],
     /// The definition name of the response body, or `None` for plain text.
     response_schema: Option<String>,
@@ -43,9 +46,14 @@ const DELETED: &[(&str, &str)] = &[("200", "OK"), ("202", "Accepted")];
 /// Returns the definitions that a kind's operations reference.
 pub(super) fn definitions(level: Level, kind: &Kind) -> Vec<SchemaRef> {
     let mut all = vec![kind.schema.clone()];
-    all.extend(
-        schema::builtin(level, &list_name(kind)).or_else(|| schemas::meta_definition(level, "ListMeta")),
-    );
+
+    // A list kind without a built-in definition gets a generated one, which refers to `ListMeta`.
+    let list =
+        schema::builtin(level, &list_name(kind)).or_else(|| schemas::meta_definition(level, "ListMeta"));
+    if let Some(list) = list {
+        all.push(list);
+    }
+
     all.extend(
         ["DeleteOptions", "Patch", "Status", "WatchEvent"]
             .iter()
@@ -100,12 +108,6 @@ pub(super) fn paths(spec_version: OpenApiVersion, kind: &Kind) -> Vec<(String, V
     paths
 }
 
-/// Omits an empty `parameters` list. Go's types drop empty lists when encoding, so the document would not
-/// round-trip.
-fn parameters_field(parameters: Vec<Value>) -> Option<(String, Value)> {
-    (!parameters.is_empty()).then(|| ("parameters".to_owned(), parameters.into()))
-}
-
 fn path_item(
     spec_version: OpenApiVersion,
     kind: &Kind,
@@ -113,7 +115,7 @@ fn path_item(
     operations: Vec<OpenApiOperation>,
 ) -> (String, Value) {
     let mut value = Map::new();
-    value.extend(parameters_field(parameters::for_path(spec_version, &kind.kind, path)));
+    value.insert("parameters".to_owned(), parameters::for_path(spec_version, &kind.kind, path).into());
     for operation in operations {
         value.insert(operation.method.to_owned(), operation_json(spec_version, kind, path, &operation));
     }
@@ -127,25 +129,31 @@ fn operation_json(
     operation: &OpenApiOperation,
 ) -> Value {
     let subresource_name = path.split_once("/{name}/").map_or("", |(_, subresource)| subresource);
-    let response = |(code, text): &(&str, &str)| {
-        ((*code).to_owned(), spec_version.response(text, operation.response_schema.as_deref()))
-    };
-    let mut responses: Map<String, Value> = operation.responses.iter().map(response).collect();
-    responses.insert("401".to_owned(), json!({"description": "Unauthorized"}));
-    let (group, version, kind_name) = match kind.subresource(subresource_name) {
-        Some(subresource) => (&subresource.group, &subresource.version, &subresource.kind),
-        None => (&kind.group, &kind.version, &kind.kind),
-    };
     let mut value = json!({
         "operationId": operation_id(kind, path, subresource_name, operation),
-        "tags": [format!("{}_{}", camel_case_group(&kind.group, false), kind.version)],
+        "tags": [format!("{}_{}", camel_case_group(&kind.group), kind.version)],
         "description": format!("{} {}", operation.action, kind.kind),
         "x-kubernetes-action": operation.action,
-        "x-kubernetes-group-version-kind": {"group": group, "version": version, "kind": kind_name},
     });
-    if let Some(fields) = value.as_object_mut() {
-        fields.insert("responses".to_owned(), responses.into());
-        fields.extend(parameters_field(parameters::query(spec_version, operation.parameters)));
+    value["x-kubernetes-group-version-kind"] = match kind.subresource(subresource_name) {
+        Some(subresource) => {
+            json!({"group": subresource.group, "version": subresource.version, "kind": subresource.kind})
+        }
+        None => json!({"group": kind.group, "version": kind.version, "kind": kind.kind}),
+    };
+
+    let mut responses = Map::new();
+    for &(code, description) in operation.responses {
+        let response = spec_version.response(description, operation.response_schema.as_deref());
+        responses.insert(code.to_owned(), response);
+    }
+    responses.insert("401".to_owned(), json!({"description": "Unauthorized"}));
+    value["responses"] = responses.into();
+
+    // Go's types drop an empty list when encoding, so a document with one would not round-trip.
+    if !operation.parameters.is_empty() {
+        value["parameters"] =
+            operation.parameters.iter().map(|parameter| parameter.to_json(spec_version)).collect();
     }
     if spec_version == OpenApiVersion::V2 {
         value["produces"] = json!(["application/json", "application/yaml"]);
@@ -157,11 +165,13 @@ fn operation_json(
     value
 }
 
-/// Converts a group name to camel case: `rbac.authorization.k8s.io` becomes `RbacAuthorization`.
-fn camel_case_group(group: &str, first_upper: bool) -> String {
+/// Converts a group name to camel case: `rbac.authorization.k8s.io` becomes `rbacAuthorization`.
+fn camel_case_group(group: &str) -> String {
     let group = if group.is_empty() { "core" } else { group.trim_suffix(".k8s.io") };
-    let words = group.split('.').enumerate();
-    words.map(|(i, word)| if i > 0 || first_upper { capitalize(word) } else { word.to_owned() }).collect()
+    let mut words = group.split('.');
+    let mut name = words.next().unwrap_or_default().to_owned();
+    name.extend(words.map(capitalize));
+    name
 }
 
 fn capitalize(word: &str) -> String {
@@ -174,7 +184,7 @@ fn operation_id(kind: &Kind, path: &str, subresource: &str, operation: &OpenApiO
     let all_namespaces = if kind.is_namespaced() && scope.is_empty() { "ForAllNamespaces" } else { "" };
     let many = if operation.action == "deletecollection" { "Collection" } else { "" };
     let id_prefix = operation.id_prefix;
-    let group = camel_case_group(&kind.group, true);
+    let group = capitalize(&camel_case_group(&kind.group));
     let version = capitalize(&kind.version);
     if operation.action == "connect" {
         let kind = &kind.kind;
@@ -225,7 +235,7 @@ fn create(name: &str) -> OpenApiOperation {
 
 fn delete(
     action: &'static str,
-    parameters: &'static [&'static str],
+    parameters: &'static [QueryParameter],
     responses: &'static [(&'static str, &'static str)],
     response_schema: String,
 ) -> OpenApiOperation {
@@ -266,7 +276,10 @@ fn subresource_operations(kind: &Kind, subresource: &Subresource) -> Vec<OpenApi
         .filter_map(|verb| operation_for_verb(verb, &schema.name, patch_types(kind)))
         .collect();
     if subresource.name == "log" {
-        operations.iter_mut().for_each(|operation| operation.response_schema = None);
+        // Logs are plain text.
+        for operation in &mut operations {
+            operation.response_schema = None;
+        }
     }
     if subresource.verbs.iter().any(|verb| verb == "create") {
         operations.push(create(&schema.name));
@@ -274,27 +287,38 @@ fn subresource_operations(kind: &Kind, subresource: &Subresource) -> Vec<OpenApi
     operations
 }
 
+/// Returns the operation that reads or changes one object of the definition `name`, if the verb is such a one.
 fn operation_for_verb(verb: &str, name: &str, patches: &'static [&'static str]) -> Option<OpenApiOperation> {
-    let operation = |method, id_prefix, action, parameters, body, responses| OpenApiOperation {
-        method,
-        id_prefix,
-        action,
-        parameters,
-        body,
-        responses,
-        response_schema: Some(name.to_owned()),
-    };
-    Some(match verb {
-        "get" => operation("get", "read", "get", &[], None, OK),
-        "update" => {
-            operation("put", "replace", "put", parameters::WRITE, Some((ANY_TYPE, name.to_owned())), CREATED)
-        }
-        "patch" => {
-            let body = Some((patches, format!("{META}.Patch")));
-            operation("patch", "patch", "patch", parameters::PATCH, body, CREATED)
-        }
-        _ => return None,
-    })
+    match verb {
+        "get" => Some(OpenApiOperation {
+            method: "get",
+            id_prefix: "read",
+            action: "get",
+            parameters: &[],
+            body: None,
+            responses: OK,
+            response_schema: Some(name.to_owned()),
+        }),
+        "update" => Some(OpenApiOperation {
+            method: "put",
+            id_prefix: "replace",
+            action: "put",
+            parameters: parameters::WRITE,
+            body: Some((ANY_TYPE, name.to_owned())),
+            responses: CREATED,
+            response_schema: Some(name.to_owned()),
+        }),
+        "patch" => Some(OpenApiOperation {
+            method: "patch",
+            id_prefix: "patch",
+            action: "patch",
+            parameters: parameters::PATCH,
+            body: Some((patches, format!("{META}.Patch"))),
+            responses: CREATED,
+            response_schema: Some(name.to_owned()),
+        }),
+        _ => None,
+    }
 }
 
 fn connect(verb: &str) -> Option<OpenApiOperation> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kube_api_schema::Level;
 use kube_api_schema::schema;
-use kube_api_schema::schema::{Definition, ListType, Property, Schema, SchemaRef, Type, description};
+use kube_api_schema::schema::{Definition, ListType, Schema, SchemaRef, Type, description};
 use serde_json::{Map, Value, json};
 
 use super::spec_version::OpenApiVersion;
@@ -75,11 +75,16 @@ pub(super) fn property_schemas(
     definition: &Definition,
     is_selected: impl Fn(&str) -> bool,
 ) -> Map<String, Value> {
-    let property = |(i, property): (usize, &Property)| {
-        let text = definition.line.and_then(|line| description(definition.level, line + 1 + i));
-        (property.name.clone(), property_schema(spec_version, &property.schema, text))
-    };
-    definition.properties.iter().enumerate().filter(|(_, p)| is_selected(&p.name)).map(property).collect()
+    let mut schemas = Map::new();
+    for (index, property) in definition.properties.iter().enumerate() {
+        if !is_selected(&property.name) {
+            continue;
+        }
+        // The descriptions of the properties follow that of their definition, one to a line.
+        let text = definition.line.and_then(|line| description(definition.level, line + 1 + index));
+        schemas.insert(property.name.clone(), property_schema(spec_version, &property.schema, text));
+    }
+    schemas
 }
 
 fn add_properties(spec_version: OpenApiVersion, definition: &Definition, value: &mut Value) {
@@ -168,11 +173,19 @@ fn add_extensions(value: &mut Value, schema: &Schema) {
     if schema.atomic {
         value["x-kubernetes-map-type"] = "atomic".into();
     }
-    let patch = schema.patch;
-    let strategies = [(patch.merge, "merge"), (patch.retain_keys, "retainKeys"), (patch.replace, "replace")];
-    let named: Vec<&str> = strategies.iter().filter(|(on, _)| *on).map(|(_, name)| *name).collect();
-    if !named.is_empty() {
-        value["x-kubernetes-patch-strategy"] = named.join(",").into();
+
+    let mut strategies = Vec::new();
+    if schema.patch.merge {
+        strategies.push("merge");
+    }
+    if schema.patch.retain_keys {
+        strategies.push("retainKeys");
+    }
+    if schema.patch.replace {
+        strategies.push("replace");
+    }
+    if !strategies.is_empty() {
+        value["x-kubernetes-patch-strategy"] = strategies.join(",").into();
     }
     if let Some(key) = &schema.merge_key {
         value["x-kubernetes-patch-merge-key"] = key.as_str().into();

@@ -115,16 +115,19 @@ impl ApiStateReader {
         compile: impl Fn(&WatchedObjects) -> T + Send + Sync + 'static,
     ) -> MaterializedView<T> {
         let objects = WatchedObjects::new(kinds);
-        let sources = kinds
-            .iter()
-            .filter_map(|name| Some((*name, self.filtered_watch_source(*name, namespace, query)?)));
-        let (unlisted, events): (Vec<_>, Vec<_>) = sources
-            .map(|(name, (cache, filter))| {
-                (name, follow(cache, filter).map(move |event| (name, event)).boxed())
-            })
-            .unzip();
+        let mut unlisted = Vec::new();
+        let mut events = Vec::new();
+        for &kind in kinds {
+            if let Some((cache, filter)) = self.filtered_watch_source(kind, namespace, query) {
+                unlisted.push(kind);
+                events.push(follow(cache, filter).map(move |event| (kind, event)).boxed());
+            }
+        }
+
+        // If no kind is served, no list will arrive, so the view is ready at once.
         let first = MaterializedViewState { value: Arc::new(compile(&objects)), is_ready: events.is_empty() };
         let (sender, receiver) = watch::channel(first);
+
         let task = compile_loop(stream::select_all(events), objects, unlisted, compile, sender);
         let stop = self.stop.clone();
         self.tasks.spawn("materialized view", stop.run_until_cancelled_owned(task.boxed()));
@@ -152,7 +155,8 @@ impl ApiStateReader {
         if let Some((cache, _)) = self.watch_source(name) {
             cache.wait_for_own_writes().await?;
         }
-        Lookup::list(self, name.0, name.1, "").await
+        let (group, plural) = name;
+        Lookup::list(self, group, plural, "").await
     }
 
     /// Returns the watch cache of a kind and a filter that matches all its objects.
@@ -187,9 +191,10 @@ async fn compile_loop<T>(
     compile: impl Fn(&WatchedObjects) -> T,
     sender: watch::Sender<MaterializedViewState<T>>,
 ) {
-    let mut took = None;
+    let mut last_duration = None;
     let mut pacer = Pacer::new(MAX_PAUSE);
-    while let Some(first) = next_event(&mut events, &mut objects, took.take()).await {
+    while let Some(first) = next_event(&mut events, &mut objects, last_duration.take()).await {
+        // All pending events are applied first, so that a burst causes one recomputation.
         let mut pending = Some(first);
         while let Some((kind, event)) = pending {
             unlisted.retain(|name| *name != kind);
@@ -202,9 +207,12 @@ async fn compile_loop<T>(
         if sender.is_closed() {
             return;
         }
+
         let started = tokio::time::Instant::now();
         sender.send_replace(MaterializedViewState { value: Arc::new(compile(&objects)), is_ready: true });
-        let took = *took.insert(started.elapsed());
+        let took = started.elapsed();
+        last_duration = Some(took);
+
         let pause = pause_after(took, objects.count(), &mut pacer);
         tokio::time::sleep(pause).await;
     }

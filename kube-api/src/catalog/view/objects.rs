@@ -64,6 +64,7 @@ impl WatchedObjects {
                 return Arc::clone(compiled).downcast::<T>().ok();
             }
             let compiled = Arc::new(compile(object.value(key)?));
+            // If another caller was first, it has stored the result of the same function.
             _ = object.compiled.set(compiled.clone());
             Some(compiled)
         })
@@ -101,12 +102,13 @@ impl WatchedObjects {
         match event {
             ReflectorEvent::Replace(entries) => {
                 let mut before = std::mem::take(objects);
-                let reuse_or_create = |entry: &Arc<CacheEntry>| {
-                    let existing =
-                        before.remove(&entry.key).filter(|existing| existing.encoded == entry.object());
-                    (entry.key.clone(), existing.unwrap_or_else(|| LazilyDecodedObject::new(entry.object())))
-                };
-                *objects = entries.iter().map(reuse_or_create).collect();
+                *objects = entries
+                    .iter()
+                    .map(|entry| {
+                        let previous = before.remove(&entry.key);
+                        (entry.key.clone(), LazilyDecodedObject::reuse_or_new(previous, entry))
+                    })
+                    .collect();
             }
             ReflectorEvent::Upsert(entry) => {
                 objects.insert(entry.key.clone(), LazilyDecodedObject::new(entry.object()));
@@ -119,10 +121,11 @@ impl WatchedObjects {
 
     /// Drops the decoded objects, which take about ten times the memory of their encoded form.
     pub(super) fn drop_decoded(&mut self) {
-        self.0
-            .iter_mut()
-            .flat_map(|(_, objects)| objects.values_mut())
-            .for_each(|object| _ = object.value.take());
+        for (_, objects) in &mut self.0 {
+            for object in objects.values_mut() {
+                object.value.take();
+            }
+        }
     }
 }
 
@@ -131,10 +134,21 @@ impl LazilyDecodedObject {
         Self { encoded, value: OnceLock::new(), compiled: OnceLock::new(), is_logged: AtomicBool::new(false) }
     }
 
+    /// Keeps `previous` if the object is unchanged, so that a relist does not decode or compile it again.
+    fn reuse_or_new(previous: Option<Self>, entry: &CacheEntry) -> Self {
+        let encoded = entry.object();
+        match previous {
+            Some(previous) if previous.encoded == encoded => previous,
+            _ => Self::new(encoded),
+        }
+    }
+
+    /// Returns the decoded object, or `None` if it is malformed.
     fn value(&self, key: &Bytes) -> Option<&Value> {
-        let read =
-            || nesting::parse(&self.encoded.bytes()).inspect_err(|error| self.log_malformed(key, error)).ok();
-        self.value.get_or_init(read).as_ref()
+        let value = self.value.get_or_init(|| {
+            nesting::parse(&self.encoded.bytes()).inspect_err(|error| self.log_malformed(key, error)).ok()
+        });
+        value.as_ref()
     }
 
     fn log_malformed(&self, key: &Bytes, error: &impl Display) {

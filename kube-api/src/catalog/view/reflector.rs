@@ -51,13 +51,13 @@ async fn list_and_watch(cache: &WatchCache, filter: &ObjectFilter) -> (Vec<Arc<C
         if cache.wait_ready().await.is_ok()
             && let Ok(mut watcher) = cache.watch(filter.clone(), WatchStart::Current, false)
         {
-            let initial = std::iter::from_fn(|| watcher.next_initial());
-            let entry = |delivery| match delivery {
-                WatchMessage::Change(change) => Some(Arc::clone(&change.entry)),
-                WatchMessage::Bookmark(_) => None,
-            };
-            let all = initial.filter_map(entry).collect();
-            return (all, watcher);
+            let mut entries = Vec::new();
+            while let Some(message) = watcher.next_initial() {
+                if let WatchMessage::Change(change) = message {
+                    entries.push(Arc::clone(&change.entry));
+                }
+            }
+            return (entries, watcher);
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }
