@@ -23,20 +23,33 @@ pub(super) fn targets(object: &Value) -> Value {
     }
 }
 
-fn target(metric: &Value, current: &Value) -> String {
-    let source = metric.as_object().into_iter().flatten().find(|(_, source)| source.is_object());
+/// Formats one metric, such as `cpu: 20%/80%`.
+fn target(metric: &Value, status: &Value) -> String {
+    // A metric's only object is its source, under a key such as `resource`, `pods` or `external`.
+    let source = metric.as_object().and_then(|fields| fields.iter().find(|(_, source)| source.is_object()));
     let Some((kind, source)) = source else { return "<unknown type>".to_owned() };
+
+    let current = &status[kind]["current"];
     let target = &source["target"];
-    let resource = source["name"].as_str();
-    let (field, unit, note) = match (target.get("averageValue"), resource) {
-        (Some(_), None) if kind != "pods" => ("averageValue", "", " (avg)"),
-        (Some(_), _) => ("averageValue", "", ""),
-        (None, Some(_)) => ("averageUtilization", "%", ""),
-        (None, None) => ("value", "", ""),
-    };
-    let amount = |of: &Value| {
-        of.get(field).map_or_else(|| "<unknown>".to_owned(), |it| scalar_to_string(it, "") + unit)
-    };
-    let name = resource.map(|name| format!("{name}: ")).unwrap_or_default();
-    format!("{name}{}/{}{note}", amount(&current[kind]["current"]), amount(target))
+    let is_average = target.get("averageValue").is_some();
+
+    // Only the sources `resource` and `containerResource` have a name.
+    match source["name"].as_str() {
+        Some(name) if is_average => format!("{name}: {}", ratio(current, target, "averageValue", "")),
+        Some(name) => format!("{name}: {}", ratio(current, target, "averageUtilization", "%")),
+        None if !is_average => ratio(current, target, "value", ""),
+        None if kind == "pods" => ratio(current, target, "averageValue", ""),
+        None => format!("{} (avg)", ratio(current, target, "averageValue", "")),
+    }
+}
+
+fn ratio(current: &Value, target: &Value, field: &str, unit: &str) -> String {
+    format!("{}/{}", amount(current.get(field), unit), amount(target.get(field), unit))
+}
+
+fn amount(value: Option<&Value>, unit: &str) -> String {
+    match value {
+        Some(value) => scalar_to_string(value, "") + unit,
+        None => "<unknown>".to_owned(),
+    }
 }

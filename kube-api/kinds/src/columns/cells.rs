@@ -2,18 +2,15 @@
 
 use jiff::Timestamp;
 use kube_api_schema::object::text;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
-use super::cell_format;
-use super::human_duration;
-use super::pod;
+use super::spec::CellSource::{Computed, Count, Field};
 use super::spec::{
-    AGE, CREATED, CellSource, ColumnSpec, EMPTY, MissingCellValue, NAME, NONE, UNKNOWN, UNSET, integer,
-    string, wide,
+    AGE, CREATED, ColumnSpec, EMPTY, MissingCellValue, NAME, NONE, UNKNOWN, UNSET, boolean, count, integer,
+    string, typed, wide,
 };
-
-use CellSource::{Computed, Count, Field};
-use kube_api_schema::pointer::JsonLookupExt;
+use super::{cell_format, human_duration, pod};
 
 const CONTAINERS: ColumnSpec =
     wide("Containers", Computed(|o, _| cell_format::container_field(o, "/spec/template", "name")));
@@ -29,7 +26,7 @@ pub(super) fn columns_for(group: &str, kind: &str) -> Option<Vec<ColumnSpec>> {
         "batch" => batch(kind),
         _ => other_group_columns(kind),
     };
-    Some(found).filter(|headings| !headings.is_empty())
+    if found.is_empty() { None } else { Some(found) }
 }
 
 fn core(kind: &str) -> Vec<ColumnSpec> {
@@ -54,8 +51,8 @@ fn core(kind: &str) -> Vec<ColumnSpec> {
         ],
         "ResourceQuota" => vec![
             NAME,
-            string("Request", Computed(|o, _| cell_format::quota(o, false))),
-            string("Limit", Computed(|o, _| cell_format::quota(o, true))),
+            string("Request", Computed(|o, _| cell_format::quota_requests(o))),
+            string("Limit", Computed(|o, _| cell_format::quota_limits(o))),
             AGE,
         ],
         _ => super::extensions::columns_for(kind),
@@ -216,8 +213,8 @@ fn batch(kind: &str) -> Vec<ColumnSpec> {
             NAME,
             string("Schedule", Field("/spec/schedule", EMPTY)),
             string("Timezone", Field("/spec/timeZone", NONE)),
-            ("Suspend", "boolean", 0, Computed(|o, _| cell_format::cron_suspended(o))),
-            ("Active", "integer", 0, Count("/status/active")),
+            typed("Suspend", "boolean", Computed(|o, _| cell_format::cron_suspended(o))),
+            count("Active", "/status/active"),
             string("Last Schedule", Computed(cell_format::cron_last_schedule)),
             AGE,
             wide(
@@ -333,17 +330,17 @@ fn rbac_and_storage_columns(kind: &str) -> Vec<ColumnSpec> {
             string("AllowVolumeExpansion", Field("/allowVolumeExpansion", MissingCellValue::False)),
             AGE,
         ],
-        "CSINode" => vec![NAME, ("Drivers", "integer", 0, Count("/spec/drivers")), AGE],
+        "CSINode" => vec![NAME, count("Drivers", "/spec/drivers"), AGE],
         "CSIDriver" => vec![
             NAME,
-            ("AttachRequired", "boolean", 0, Field("/spec/attachRequired", MissingCellValue::False)),
-            ("PodInfoOnMount", "boolean", 0, Field("/spec/podInfoOnMount", MissingCellValue::False)),
-            ("StorageCapacity", "boolean", 0, Field("/spec/storageCapacity", MissingCellValue::False)),
+            boolean("AttachRequired", "/spec/attachRequired"),
+            boolean("PodInfoOnMount", "/spec/podInfoOnMount"),
+            boolean("StorageCapacity", "/spec/storageCapacity"),
             string(
                 "TokenRequests",
                 Computed(|o, _| cell_format::joined(o, "/spec/tokenRequests", "/audience", "<unset>")),
             ),
-            ("RequiresRepublish", "boolean", 0, Field("/spec/requiresRepublish", MissingCellValue::False)),
+            boolean("RequiresRepublish", "/spec/requiresRepublish"),
             string(
                 "Modes",
                 Computed(|o, _| cell_format::joined(o, "/spec/volumeLifecycleModes", "", "<none>")),
@@ -355,13 +352,13 @@ fn rbac_and_storage_columns(kind: &str) -> Vec<ColumnSpec> {
             string("Attacher", Field("/spec/attacher", EMPTY)),
             string("PV", Field("/spec/source/persistentVolumeName", EMPTY)),
             string("Node", Field("/spec/nodeName", EMPTY)),
-            ("Attached", "boolean", 0, Field("/status/attached", MissingCellValue::False)),
+            boolean("Attached", "/status/attached"),
             AGE,
         ],
         "PriorityClass" => vec![
             NAME,
             integer("Value", "/value"),
-            ("Global-Default", "boolean", 0, Field("/globalDefault", MissingCellValue::False)),
+            boolean("Global-Default", "/globalDefault"),
             AGE,
             string("PreemptionPolicy", Field("/preemptionPolicy", EMPTY)),
         ],

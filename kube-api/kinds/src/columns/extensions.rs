@@ -1,20 +1,12 @@
 //! Table columns for admission, `APIService`, DRA, Service IP, volume attributes and flow control kinds.
 
 use kube_api_schema::object::{list, text};
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
-use super::cell_format::joined;
-use super::spec::{AGE, CellSource, ColumnSpec, MissingCellValue, NAME, string};
-
-use CellSource::{Computed, Count, Field};
-use kube_api_schema::pointer::JsonLookupExt;
-
-const EMPTY: MissingCellValue = MissingCellValue::Text("");
-const NONE: MissingCellValue = MissingCellValue::Text("<none>");
-
-const fn count(name: &'static str, pointer: &'static str) -> ColumnSpec {
-    (name, "integer", 0, Count(pointer))
-}
+use super::cell_format::{condition, joined};
+use super::spec::CellSource::{Computed, Field};
+use super::spec::{AGE, ColumnSpec, EMPTY, MissingCellValue, NAME, NONE, count, string};
 
 /// Returns the columns of a kind, or an empty list if it has only name and age.
 pub(super) fn columns_for(kind: &str) -> Vec<ColumnSpec> {
@@ -111,10 +103,6 @@ fn param_ref(binding: &Value) -> String {
     }
 }
 
-fn condition<'v>(object: &'v Value, ty: &str) -> Option<&'v Value> {
-    list(object, "/status/conditions").iter().find(|condition| text(condition, "/type") == ty)
-}
-
 fn service(object: &Value) -> String {
     match object.at("/spec/service") {
         Some(service) => format!("{}/{}", text(service, "/namespace"), text(service, "/name")),
@@ -132,28 +120,29 @@ fn available(object: &Value) -> String {
 
 /// Formats an `IPAddress`'s `parentRef`, such as `services/default/kubernetes`.
 fn parent_ref(address: &Value) -> String {
-    let of = |key: &str| text(address, &format!("/spec/parentRef/{key}"));
-    if address.at("/spec/parentRef").is_none() {
-        return "<none>".to_owned();
-    }
-    let dot = if of("group").is_empty() { "" } else { "." };
-    let resource = format!("{}{dot}{}", of("resource"), of("group")).to_lowercase();
-    let parts = [resource.as_str(), of("namespace"), of("name")];
+    let Some(parent) = address.at("/spec/parentRef") else { return "<none>".to_owned() };
+
+    let resource = match text(parent, "/group") {
+        "" => text(parent, "/resource").to_lowercase(),
+        group => format!("{}.{group}", text(parent, "/resource")).to_lowercase(),
+    };
+    let parts = [resource.as_str(), text(parent, "/namespace"), text(parent, "/name")];
     parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/")
 }
 
 fn claim_state(claim: &Value) -> String {
-    let deleted = claim.at("/metadata/deletionTimestamp").is_some();
-    let allocated = claim.at("/status/allocation").is_some();
-    let reserved = allocated && !list(claim, "/status/reservedFor").is_empty();
-    let states = [
-        (deleted, "deleted"),
-        (!deleted && !allocated, "pending"),
-        (allocated, "allocated"),
-        (reserved, "reserved"),
-    ];
-    let states = states.into_iter().filter(|(is, _)| *is).map(|(_, state)| state);
-    states.collect::<Vec<_>>().join(",")
+    let mut states = Vec::new();
+    if claim.at("/metadata/deletionTimestamp").is_some() {
+        states.push("deleted");
+    }
+    if claim.at("/status/allocation").is_some() {
+        states.push("allocated");
+        if !list(claim, "/status/reservedFor").is_empty() {
+            states.push("reserved");
+        }
+    }
+
+    if states.is_empty() { "pending".to_owned() } else { states.join(",") }
 }
 
 fn health(component: &Value) -> &'static str {

@@ -5,28 +5,22 @@ use kube_api_schema::object::{list, text};
 use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Value, json};
 
+use super::cell_format::{is_condition_true, non_empty_or};
 use super::human_duration;
-use super::spec::{AGE, CellSource, ColumnSpec, MissingCellValue, NAME};
-
-const NONE: MissingCellValue = MissingCellValue::Text("<none>");
+use super::spec::CellSource::{Computed, Field};
+use super::spec::{AGE, ColumnSpec, NAME, NONE, string, wide};
 
 pub(super) fn pod_columns() -> Vec<ColumnSpec> {
-    let none = |name, pointer| (name, "string", 1, CellSource::Field(pointer, NONE));
     vec![
         NAME,
-        ("Ready", "string", 0, CellSource::Computed(|pod, _| PodStatusSummary::from_pod(pod).ready().into())),
-        ("Status", "string", 0, CellSource::Computed(|pod, _| PodStatusSummary::from_pod(pod).reason.into())),
-        (
-            "Restarts",
-            "string",
-            0,
-            CellSource::Computed(|pod, now| PodStatusSummary::from_pod(pod).restarts(now).into()),
-        ),
+        string("Ready", Computed(|pod, _| PodStatusSummary::from_pod(pod).ready().into())),
+        string("Status", Computed(|pod, _| PodStatusSummary::from_pod(pod).reason.into())),
+        string("Restarts", Computed(|pod, now| PodStatusSummary::from_pod(pod).restarts(now).into())),
         AGE,
-        none("IP", "/status/podIP"),
-        none("Node", "/spec/nodeName"),
-        none("Nominated Node", "/status/nominatedNodeName"),
-        ("Readiness Gates", "string", 1, CellSource::Computed(|pod, _| readiness_gates(pod))),
+        wide("IP", Field("/status/podIP", NONE)),
+        wide("Node", Field("/spec/nodeName", NONE)),
+        wide("Nominated Node", Field("/status/nominatedNodeName", NONE)),
+        wide("Readiness Gates", Computed(|pod, _| readiness_gates(pod))),
     ]
 }
 
@@ -52,17 +46,16 @@ struct PodStatusSummary {
 
 impl PodStatusSummary {
     fn from_pod(pod: &Value) -> Self {
-        let sidecars = list(pod, "/spec/initContainers").iter().filter(|c| is_sidecar(c)).count();
-        let mut reason = match text(pod, "/status/reason") {
-            "" => text(pod, "/status/phase"),
-            reason => reason,
-        };
-        if list(pod, "/status/conditions")
+        let sidecars = list(pod, "/spec/initContainers").iter().filter(|spec| is_sidecar(spec)).count();
+        let is_gated = list(pod, "/status/conditions")
             .iter()
-            .any(|c| text(c, "/type") == "PodScheduled" && text(c, "/reason") == "SchedulingGated")
-        {
-            reason = "SchedulingGated";
-        }
+            .any(|condition| condition["type"] == "PodScheduled" && condition["reason"] == "SchedulingGated");
+        let reason = if is_gated {
+            "SchedulingGated"
+        } else {
+            non_empty_or(text(pod, "/status/reason"), text(pod, "/status/phase"))
+        };
+
         let mut summary = Self {
             ready: 0,
             total: list(pod, "/spec/containers").len() + sidecars,
@@ -70,8 +63,10 @@ impl PodStatusSummary {
             restarts: 0,
             last_restart: None,
         };
+
+        // A sidecar that restarts looks like an unfinished init container, although the pod is initialized.
         let initializing = summary.process_init_containers(pod);
-        if !initializing || has_condition(pod, "Initialized") {
+        if !initializing || is_condition_true(pod, "Initialized") {
             summary.count_sidecars_only(pod);
             summary.process_containers(pod);
         }
@@ -85,17 +80,22 @@ impl PodStatusSummary {
         let specs = list(pod, "/spec/initContainers");
         for (i, status) in list(pod, "/status/initContainerStatuses").iter().enumerate() {
             self.count_restarts(status);
-            let name = text(status, "/name");
-            let sidecar = specs.iter().any(|c| text(c, "/name") == name && is_sidecar(c));
             let terminated = status.at("/state/terminated");
+            if terminated.is_some_and(|state| exit_code(state) == 0) {
+                continue;
+            }
+
+            // A sidecar keeps running, so it only has to have started.
+            let name = text(status, "/name");
+            let sidecar = specs.iter().any(|spec| text(spec, "/name") == name && is_sidecar(spec));
+            if sidecar && status["started"] == true {
+                if is_ready(status) {
+                    self.ready += 1;
+                }
+                continue;
+            }
+
             let waiting = text(status, "/state/waiting/reason");
-            if terminated.is_some_and(|t| exit_code(t) == 0) {
-                continue;
-            }
-            if sidecar && status.get("started") == Some(&Value::Bool(true)) {
-                self.ready += usize::from(is_ready(status));
-                continue;
-            }
             self.reason = match terminated {
                 Some(terminated) => format!("Init:{}", exit_reason(terminated)),
                 None if !waiting.is_empty() && waiting != "PodInitializing" => format!("Init:{waiting}"),
@@ -121,6 +121,8 @@ impl PodStatusSummary {
     fn process_containers(&mut self, pod: &Value) {
         let mut running = false;
         let mut error = None;
+
+        // Each container overwrites the reason, so the reverse order lets the first one win.
         for status in list(pod, "/status/containerStatuses").iter().rev() {
             self.count_restarts(status);
             let waiting = text(status, "/state/waiting/reason");
@@ -136,8 +138,10 @@ impl PodStatusSummary {
                 self.ready += 1;
             }
         }
+
+        // One completed container must not hide that another is still running or has failed.
         if self.reason == "Completed" {
-            if running && has_condition(pod, "Ready") {
+            if running && is_condition_true(pod, "Ready") {
                 "Running".clone_into(&mut self.reason);
             } else if let Some(error) = error {
                 self.reason = error;
@@ -199,15 +203,11 @@ fn exit_reason(terminated: &Value) -> String {
     }
 }
 
-fn has_condition(pod: &Value, ty: &str) -> bool {
-    list(pod, "/status/conditions").iter().any(|c| text(c, "/type") == ty && text(c, "/status") == "True")
-}
-
 fn readiness_gates(pod: &Value) -> Value {
     let gates = list(pod, "/spec/readinessGates");
     if gates.is_empty() {
         return "<none>".into();
     }
-    let met = gates.iter().filter(|g| has_condition(pod, text(g, "/conditionType"))).count();
+    let met = gates.iter().filter(|gate| is_condition_true(pod, text(gate, "/conditionType"))).count();
     format!("{met}/{}", gates.len()).into()
 }

@@ -6,12 +6,12 @@ use std::fmt;
 use jiff::Timestamp;
 use kube_api_schema::Level;
 use kube_api_schema::schema::SchemaRef;
+use kube_api_values::json::escape_html;
 use serde_json::Value;
 
-use super::spec::{AGE, CellSource, ColumnSpec, MissingCellValue, NAME};
+use super::spec::{AGE, CellSource, ColumnSpec, MissingCellValue, NAME, integer};
 use super::{cells, pod, since, versioned};
 use crate::json_path::JsonPath;
-use kube_api_values::json::escape_html;
 
 /// A column definition of a `Table`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,6 +26,18 @@ pub struct Column {
     pub description: Cow<'static, str>,
     /// 0 if the column is always shown, 1 if only with `-o wide`.
     pub priority: i32,
+}
+
+impl Column {
+    fn from_spec(spec: &ColumnSpec) -> Self {
+        Self {
+            name: Cow::Borrowed(spec.name),
+            ty: spec.ty,
+            format: if matches!(spec.name, "Name" | "Attacher") { "name" } else { "" },
+            description: column_description(spec.name).into(),
+            priority: spec.priority,
+        }
+    }
 }
 
 impl CellSource {
@@ -84,19 +96,25 @@ impl Printer {
     }
 
     pub(crate) fn at(level: Level, group: &str, kind: &str) -> Self {
-        let headings = versioned::columns_for(level, kind).or_else(|| cells::columns_for(group, kind));
-        let printer = headings.map_or_else(Self::default, |headings| Self::from_specs(&headings));
-        let conditions = if (group, kind) == ("", "Pod") { pod::row_conditions } else { printer.conditions };
-        let marks_effective_default =
-            level >= Level::V1_37 && (group, kind) == ("storage.k8s.io", "StorageClass");
-        Self { uses_storage_version: true, marks_effective_default, conditions, ..printer }
+        let specs = versioned::columns_for(level, kind).or_else(|| cells::columns_for(group, kind));
+        let mut printer = match specs {
+            Some(specs) => Self::from_specs(&specs),
+            None => Self::default(),
+        };
+
+        printer.uses_storage_version = true;
+        match (group, kind) {
+            ("", "Pod") => printer.conditions = pod::row_conditions,
+            ("storage.k8s.io", "StorageClass") => printer.marks_effective_default = level >= Level::V1_37,
+            _ => {}
+        }
+        printer
     }
 
     /// Returns the printer for the `scale` subresource of the kind with this schema.
     pub(crate) fn for_scale_of(schema: &SchemaRef) -> Self {
-        let count = |name, pointer| (name, "integer", 0, CellSource::Field(pointer, MissingCellValue::Zero));
-        let desired = count("Desired", "/spec/replicas");
-        let available = count("Available", "/status/replicas");
+        let desired = integer("Desired", "/spec/replicas");
+        let available = integer("Available", "/status/replicas");
         let mut printer = Self::from_specs(&[NAME, desired, available, AGE]);
 
         // Upstream defines the columns twice, with these differences.
@@ -108,17 +126,10 @@ impl Printer {
         printer
     }
 
-    fn from_specs(headings: &[ColumnSpec]) -> Self {
-        let column = |(name, ty, priority, _): &ColumnSpec| Column {
-            name: Cow::Borrowed(name),
-            ty,
-            format: if matches!(*name, "Name" | "Attacher") { "name" } else { "" },
-            description: column_description(name).into(),
-            priority: *priority,
-        };
+    fn from_specs(specs: &[ColumnSpec]) -> Self {
         Self {
-            columns: headings.iter().map(column).collect(),
-            cells: headings.iter().map(|(.., cell)| cell.clone()).collect(),
+            columns: specs.iter().map(Column::from_spec).collect(),
+            cells: specs.iter().map(|spec| spec.cell.clone()).collect(),
             uses_storage_version: false,
             marks_effective_default: false,
             conditions: |_| None,
@@ -166,8 +177,12 @@ fn typed_cell(value: &Value, ty: &str, now: Timestamp) -> Value {
 
 /// Formats a number below 0.0001 as Go does, with two digits of exponent.
 fn small_number(number: f64) -> Option<String> {
+    if number.abs() >= 1e-4 {
+        return None;
+    }
+
     let text = format!("{number:e}");
-    let (digits, exponent) = text.split_once("e-").filter(|_| number.abs() < 1e-4)?;
+    let (digits, exponent) = text.split_once("e-")?;
     Some(format!("{digits}e-{exponent:0>2}"))
 }
 

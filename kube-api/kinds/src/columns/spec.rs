@@ -29,27 +29,50 @@ pub(crate) enum MissingCellValue {
     False,
 }
 
-/// A column's name, type, priority and cell source.
-pub(crate) type ColumnSpec = (&'static str, &'static str, i32, CellSource);
+/// The declaration of a built-in column.
+pub(crate) struct ColumnSpec {
+    pub(super) name: &'static str,
+    /// The OpenAPI type, which need not be that of the cells.
+    pub(super) ty: &'static str,
+    /// 0 if the column is always shown, 1 if only with `-o wide`.
+    pub(super) priority: i32,
+    pub(super) cell: CellSource,
+}
 
-pub(super) const NAME: ColumnSpec =
-    ("Name", "string", 0, Field("/metadata/name", MissingCellValue::Text("")));
-pub(super) const AGE: ColumnSpec = ("Age", "string", 0, Age("/metadata/creationTimestamp"));
+pub(super) const NAME: ColumnSpec = string("Name", Field("/metadata/name", EMPTY));
+pub(super) const AGE: ColumnSpec = string("Age", Age("/metadata/creationTimestamp"));
+pub(super) const CREATED: ColumnSpec =
+    typed("Created At", "date", Field("/metadata/creationTimestamp", EMPTY));
 
-pub(super) const CREATED: ColumnSpec = ("Created At", "date", 0, Field("/metadata/creationTimestamp", EMPTY));
 pub(super) const EMPTY: MissingCellValue = MissingCellValue::Text("");
 pub(super) const NONE: MissingCellValue = MissingCellValue::Text("<none>");
 pub(super) const UNKNOWN: MissingCellValue = MissingCellValue::Text("<unknown>");
 pub(super) const UNSET: MissingCellValue = MissingCellValue::Text("<unset>");
 
+pub(super) const fn typed(name: &'static str, ty: &'static str, cell: CellSource) -> ColumnSpec {
+    ColumnSpec { name, ty, priority: 0, cell }
+}
+
 pub(super) const fn string(name: &'static str, cell: CellSource) -> ColumnSpec {
-    (name, "string", 0, cell)
+    typed(name, "string", cell)
 }
 
+/// Declares a column for an integer field, which is 0 if it is missing.
 pub(super) const fn integer(name: &'static str, pointer: &'static str) -> ColumnSpec {
-    (name, "integer", 0, Field(pointer, MissingCellValue::Zero))
+    typed(name, "integer", Field(pointer, MissingCellValue::Zero))
 }
 
+/// Declares a column for a boolean field, which is false if it is missing.
+pub(super) const fn boolean(name: &'static str, pointer: &'static str) -> ColumnSpec {
+    typed(name, "boolean", Field(pointer, MissingCellValue::False))
+}
+
+/// Declares a column for the length of a list or map.
+pub(super) const fn count(name: &'static str, pointer: &'static str) -> ColumnSpec {
+    typed(name, "integer", CellSource::Count(pointer))
+}
+
+/// Declares a string column that is shown only with `-o wide`.
 pub(super) const fn wide(name: &'static str, cell: CellSource) -> ColumnSpec {
-    (name, "string", 1, cell)
+    ColumnSpec { name, ty: "string", priority: 1, cell }
 }

@@ -12,5 +12,6 @@ pub(crate) fn is_default(class: &Value) -> bool {
 }
 
 pub(super) fn name(class: &Value) -> Value {
-    [text(class, "/metadata/name"), if is_default(class) { MARK } else { "" }].concat().into()
+    let name = text(class, "/metadata/name");
+    if is_default(class) { format!("{name}{MARK}").into() } else { name.into() }
 }
