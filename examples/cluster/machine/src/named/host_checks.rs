@@ -6,7 +6,7 @@ use kube_cluster_compose::Failure;
 
 use super::ClusterSpec;
 use crate::config::MachineConfig;
-use crate::config::cidrs::KINDS;
+use crate::config::cidrs::{CidrKind, DEFAULT_CIDRS};
 use crate::host::addresses::host_networks;
 use crate::host::preflight::disk;
 use crate::resolve::ranges;
@@ -22,10 +22,14 @@ pub(super) fn choose_ranges(spec: &mut ClusterSpec) -> Result<(), Failure> {
         return Ok(());
     };
 
-    let fields = [&mut spec.service_cidr, &mut spec.pod_cidr, &mut spec.load_balancer_cidr];
-    for (n, field) in fields.into_iter().enumerate() {
-        if configured[n].is_none() && chosen[n] != KINDS[n].default {
-            *field = Some(chosen[n]);
+    for kind in CidrKind::ALL {
+        let field = match kind {
+            CidrKind::Services => &mut spec.service_cidr,
+            CidrKind::Pods => &mut spec.pod_cidr,
+            CidrKind::LoadBalancers => &mut spec.load_balancer_cidr,
+        };
+        if configured[kind].is_none() && chosen[kind] != DEFAULT_CIDRS[kind] {
+            *field = Some(chosen[kind]);
         }
     }
     Ok(())

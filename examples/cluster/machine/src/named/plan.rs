@@ -211,7 +211,7 @@ fn check_unchanged<T: PartialEq + std::fmt::Display>(flag: &str, old: &T, new: &
 
 fn check_ranges(ranges: &ResolvedCidrs) -> Result<(), Failure> {
     let nodes = IpNet::from(GATEWAY.trunc());
-    for range in ranges.primary() {
+    for range in ranges.primary().into_values() {
         if range.addr().is_ipv6() {
             return Err(format!("{range}: a named cluster does not support IPv6").into());
         }

@@ -192,7 +192,7 @@ fn unsupported(config: &MachineConfig) -> Option<&'static str> {
         (control_plane.store != StoreChoice::Embedded, "--store: the control plane nodes hold the store"),
         (control_plane.advertise_address.is_some(), "--advertise-address: other machines cannot join"),
         (control_plane.kubeconfig.is_some(), "--kubeconfig: only `create` chooses the kubeconfig"),
-        (config.cidrs().secondary() != [None; 2], "a named cluster does not support IPv6"),
+        (!config.cidrs().secondary().is_empty(), "a named cluster does not support IPv6"),
         (has_s3, "--backup-s3-url, --backup-s3-region: nodes get no S3 credentials"),
         (!config.backends.is_empty(), "a named cluster cannot use custom backends"),
     ];

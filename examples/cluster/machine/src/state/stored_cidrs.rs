@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::settings;
 use super::store::peek;
 use crate::config::MachineConfig;
-use crate::config::cidrs::SecondaryCidrs;
+use crate::config::cidrs::{PerCidrKind, SecondaryCidrs};
 
 pub(crate) const FILE: &str = "ranges.json";
 
@@ -24,28 +24,34 @@ pub(crate) struct RangesFile {
     services: IpNet,
     pods: IpNet,
     load_balancers: IpNet,
+    /// The Service and pod CIDRs of the secondary IP family, which the file stores as an array in that order.
     #[serde(default, skip_serializing_if = "is_single_stack")]
-    second_family: SecondaryCidrs,
+    second_family: [Option<IpNet>; 2],
 }
 
-fn is_single_stack(second: &SecondaryCidrs) -> bool {
+fn is_single_stack(second: &[Option<IpNet>; 2]) -> bool {
     *second == [None; 2]
 }
 
 impl From<&MachineConfig> for RangesFile {
     fn from(machine: &MachineConfig) -> Self {
-        let [services, pods, load_balancers] = machine.cidrs().primary();
-        Self { services, pods, load_balancers, second_family: machine.cidrs().secondary() }
+        let cidrs = machine.cidrs();
+        Self {
+            services: cidrs.services,
+            pods: cidrs.pods,
+            load_balancers: cidrs.load_balancers,
+            second_family: [cidrs.second_services, cidrs.second_pods],
+        }
     }
 }
 
-/// The known CIDRs of an existing cluster. The arrays are ordered Services, pods, load balancers.
+/// The known CIDRs of an existing cluster.
 #[derive(Debug, Default)]
 pub(crate) struct StoredCidrs {
-    pub(crate) ranges: [Option<IpNet>; 3],
+    pub(crate) ranges: PerCidrKind<Option<IpNet>>,
     pub(crate) second: SecondaryCidrs,
     /// An address known to be in use, for validating a CIDR that was never recorded.
-    pub(crate) in_use: [Option<IpAddr>; 3],
+    pub(crate) in_use: PerCidrKind<Option<IpAddr>>,
 }
 
 impl StoredCidrs {
@@ -78,9 +84,15 @@ impl StoredCidrs {
 
     pub(crate) fn from_data_dir(dir: &Path) -> Result<Option<Self>, Failure> {
         let Some(file) = json_file::read::<RangesFile>(&dir.join(FILE))? else { return Ok(None) };
+        let [second_services, second_pods] = file.second_family;
+
         Ok(Some(Self {
-            ranges: [Some(file.services), Some(file.pods), Some(file.load_balancers)],
-            second: file.second_family,
+            ranges: PerCidrKind {
+                services: Some(file.services),
+                pods: Some(file.pods),
+                load_balancers: Some(file.load_balancers),
+            },
+            second: SecondaryCidrs { services: second_services, pods: second_pods },
             ..Self::default()
         }))
     }
@@ -93,19 +105,27 @@ impl StoredCidrs {
         let kubeadm_config = peek(store, "core/configmaps/kube-system/kubeadm-config").await?;
         let service_cidr = peek(store, "networking.k8s.io/servicecidrs/kubernetes").await?;
 
-        let in_use = [address_in(&service["spec"]["clusterIP"]), address_in(&node["spec"]["podCIDR"]), None];
+        let in_use = PerCidrKind {
+            services: address_in(&service["spec"]["clusterIP"]),
+            pods: address_in(&node["spec"]["podCIDR"]),
+            load_balancers: None,
+        };
         let Some(published) = settings::from_kubeadm_config(kubeadm_config) else {
             let services = service_cidr["spec"]["cidrs"][0].as_str().and_then(|cidr| cidr.parse().ok());
-            return Ok(Self { ranges: [services, None, None], in_use, ..Self::default() });
+            let ranges = PerCidrKind { services, pods: None, load_balancers: None };
+            return Ok(Self { ranges, in_use, ..Self::default() });
         };
 
         Ok(Self {
-            ranges: [
-                Some(published.service_cidr),
-                Some(published.cluster_cidr),
-                published.load_balancer_cidr,
-            ],
-            second: [published.second_service_cidr, published.second_cluster_cidr],
+            ranges: PerCidrKind {
+                services: Some(published.service_cidr),
+                pods: Some(published.cluster_cidr),
+                load_balancers: published.load_balancer_cidr,
+            },
+            second: SecondaryCidrs {
+                services: published.second_service_cidr,
+                pods: published.second_cluster_cidr,
+            },
             in_use,
         })
     }
@@ -113,7 +133,7 @@ impl StoredCidrs {
     fn from_manifests(dir: &Path) -> Self {
         let services = cidr_in_manifest(&dir.join("kube-apiserver.yaml"), "--service-cluster-ip-range=");
         let pods = cidr_in_manifest(&dir.join("kube-controller-manager.yaml"), "--cluster-cidr=");
-        Self { ranges: [services, pods, None], ..Self::default() }
+        Self { ranges: PerCidrKind { services, pods, load_balancers: None }, ..Self::default() }
     }
 }
 

@@ -209,7 +209,7 @@ fn open_gateway(spec: &ClusterSpec, ranges: &ResolvedCidrs, nodes: &Arc<Nodes>) 
     if let Some(name) = &spec.registry {
         open_gateway_port(nodes, Protocol::Tcp, registry::port(name)?, Target::Host(name.clone()))?;
     }
-    Ok(nodes.lan.redirect_outbound(OUTBOUND_PORT, &ranges.primary())?)
+    Ok(nodes.lan.redirect_outbound(OUTBOUND_PORT, &ranges.primary().into_values())?)
 }
 
 fn open_gateway_port(nodes: &Arc<Nodes>, protocol: Protocol, port: u16, target: Target) -> io::Result<()> {

@@ -1,6 +1,4 @@
 //! Chooses the CIDRs of a new cluster, and validates changes to those of an existing one. Does no I/O.
-//!
-//! The arrays in this module have one entry for each of the [`KINDS`], in that order.
 
 use std::iter;
 use std::net::{IpAddr, Ipv6Addr};
@@ -9,7 +7,7 @@ use ipnet::IpNet;
 use kube_node::internal::network::host::{HostNetwork, Network};
 
 use super::error::{CidrChangeError, CidrError, JoinOverlapError};
-use crate::config::cidrs::{CidrFlagSpec, KINDS, PrimaryCidrs, net};
+use crate::config::cidrs::{CidrKind, DEFAULT_CIDRS, PerCidrKind, PrimaryCidrs, net};
 use crate::state::stored_cidrs::StoredCidrs;
 
 /// The default load balancer CIDR when IPv6 is the primary family.
@@ -26,46 +24,50 @@ pub(super) fn overlap(one: IpNet, other: IpNet) -> bool {
 }
 
 /// Chooses a new cluster's CIDRs: the explicit value, else the default, else the first free fallback.
-pub(super) fn choose(explicit: [Option<IpNet>; 3], host: &HostNetwork) -> Result<PrimaryCidrs, CidrError> {
+pub(super) fn choose(
+    explicit: PerCidrKind<Option<IpNet>>,
+    host: &HostNetwork,
+) -> Result<PrimaryCidrs, CidrError> {
     validate_explicit(explicit, host)?;
 
     // All explicit CIDRs are taken from the start, so that the default of an earlier kind avoids them too.
-    let mut taken: Vec<IpNet> = explicit.into_iter().flatten().collect();
-    let mut ranges = KINDS.map(|kind| kind.default);
+    let mut taken: Vec<IpNet> = explicit.into_values().into_iter().flatten().collect();
+    let mut ranges = DEFAULT_CIDRS;
 
-    for (index, kind) in KINDS.iter().enumerate() {
-        ranges[index] = match explicit[index] {
+    for kind in CidrKind::ALL {
+        let range = match explicit[kind] {
             Some(range) => range,
             None => first_free(kind, host, &taken)?,
         };
-        taken.push(ranges[index]);
+        ranges[kind] = range;
+        taken.push(range);
     }
     Ok(ranges)
 }
 
 /// Returns the default CIDR of `kind`, or else its first fallback, that overlaps neither the host nor `taken`.
-fn first_free(kind: &CidrFlagSpec, host: &HostNetwork, taken: &[IpNet]) -> Result<IpNet, CidrError> {
+fn first_free(kind: CidrKind, host: &HostNetwork, taken: &[IpNet]) -> Result<IpNet, CidrError> {
     let fallbacks =
-        FALLBACK_POOLS.iter().filter_map(|pool| pool.subnets(kind.fallback_prefix_len).ok()).flatten();
+        FALLBACK_POOLS.iter().filter_map(|pool| pool.subnets(kind.fallback_prefix_len()).ok()).flatten();
 
-    for range in iter::once(kind.default).chain(fallbacks) {
+    for range in iter::once(DEFAULT_CIDRS[kind]).chain(fallbacks) {
         if host.overlap(range).is_none() && !taken.iter().any(|other| overlap(range, *other)) {
             return Ok(range);
         }
     }
 
     Err(CidrError {
-        problem: format!("no private range is free for {}", kind.users),
-        remedy: format!("set one with --{}", kind.flag),
+        problem: format!("no private range is free for {}", kind.users()),
+        remedy: format!("set one with --{}", kind.flag()),
     })
 }
 
 /// Rejects explicit CIDRs that overlap each other or a host network.
-fn validate_explicit(explicit: [Option<IpNet>; 3], host: &HostNetwork) -> Result<(), CidrError> {
+fn validate_explicit(explicit: PerCidrKind<Option<IpNet>>, host: &HostNetwork) -> Result<(), CidrError> {
     let mut earlier: Vec<(&str, IpNet)> = Vec::new();
 
-    for (kind, range) in KINDS.iter().zip(explicit) {
-        let Some(range) = range else { continue };
+    for kind in CidrKind::ALL {
+        let Some(range) = explicit[kind] else { continue };
 
         if let Some((flag, other)) = earlier.iter().find(|(_, other)| overlap(range, *other)) {
             return Err(overlap_error(kind, range, &format!("--{flag} {other}")));
@@ -73,14 +75,14 @@ fn validate_explicit(explicit: [Option<IpNet>; 3], host: &HostNetwork) -> Result
         if let Some(network) = host.overlap(range) {
             return Err(overlap_error(kind, range, &format!("this machine's {network}")));
         }
-        earlier.push((kind.flag, range));
+        earlier.push((kind.flag(), range));
     }
     Ok(())
 }
 
-fn overlap_error(kind: &CidrFlagSpec, range: IpNet, other: &str) -> CidrError {
+fn overlap_error(kind: CidrKind, range: IpNet, other: &str) -> CidrError {
     CidrError {
-        problem: format!("--{} {range} overlaps {other}", kind.flag),
+        problem: format!("--{} {range} overlaps {other}", kind.flag()),
         remedy: "choose another CIDR, or omit the flag to get a free one".to_owned(),
     }
 }
@@ -88,24 +90,25 @@ fn overlap_error(kind: &CidrFlagSpec, range: IpNet, other: &str) -> CidrError {
 /// Returns an existing cluster's CIDRs. A flag may widen or narrow a CIDR, but not move it away from the
 /// addresses that objects already use.
 pub(super) fn resolve_existing(
-    explicit: [Option<IpNet>; 3],
+    explicit: PerCidrKind<Option<IpNet>>,
     stored: &StoredCidrs,
 ) -> Result<PrimaryCidrs, CidrChangeError> {
-    let mut ranges = KINDS.map(|kind| kind.default);
+    let mut ranges = DEFAULT_CIDRS;
 
-    for (index, kind) in KINDS.into_iter().enumerate() {
-        let CidrFlagSpec { flag, users, .. } = kind;
-        let range = explicit[index].or(stored.ranges[index]).unwrap_or(kind.default);
+    for kind in CidrKind::ALL {
+        let flag = kind.flag();
+        let users = kind.users();
+        let range = explicit[kind].or(stored.ranges[kind]).unwrap_or(DEFAULT_CIDRS[kind]);
 
-        match (stored.ranges[index], stored.in_use[index]) {
-            (Some(stored), _) if kind.is_immovable && stored.network() != range.network() => {
+        match (stored.ranges[kind], stored.in_use[kind]) {
+            (Some(stored), _) if kind.is_immovable() && stored.network() != range.network() => {
                 return Err(CidrChangeError::Moved { flag, users, range, stored });
             }
             // Without a record of the CIDR, an address in use is the only evidence of it.
             (None, Some(used)) if !range.contains(&used) => {
                 return Err(CidrChangeError::AddressOutside { flag, users, range, used });
             }
-            _ => ranges[index] = range,
+            _ => ranges[kind] = range,
         }
     }
     Ok(ranges)
@@ -121,9 +124,10 @@ pub(crate) fn refuse_overlap(
     let others = host.networks.iter().filter(|network| !is_route_via(network, server));
     let others = HostNetwork::new(others.cloned());
 
-    for (kind, range) in KINDS.iter().zip(ranges) {
+    for kind in CidrKind::ALL {
+        let range = ranges[kind];
         if let Some(network) = others.overlap(range) {
-            return Err(JoinOverlapError { users: kind.users, range, network: network.clone() });
+            return Err(JoinOverlapError { users: kind.users(), range, network: network.clone() });
         }
     }
     Ok(())
@@ -136,10 +140,11 @@ fn is_route_via(network: &Network, server: Option<IpAddr>) -> bool {
 /// Describes the host networks that overlap the cluster's CIDRs.
 pub(crate) fn conflicts(ranges: PrimaryCidrs, host: &HostNetwork) -> Vec<String> {
     let mut conflicts = Vec::new();
-    for (kind, range) in KINDS.iter().zip(ranges) {
+    for kind in CidrKind::ALL {
+        let range = ranges[kind];
         if let Some(network) = host.networks.iter().find(|network| is_conflict(network, range)) {
-            conflicts
-                .push(format!("the range of {}, {range}, overlaps this machine's {network}", kind.users));
+            let users = kind.users();
+            conflicts.push(format!("the range of {users}, {range}, overlaps this machine's {network}"));
         }
     }
     conflicts

@@ -14,7 +14,7 @@ use kube_cluster_programs::progress::Progress;
 use kube_node::internal::network::host::Network;
 use kube_store::Store;
 
-use crate::config::cidrs::{KINDS, PrimaryCidrs, SecondaryCidrs};
+use crate::config::cidrs::{CidrKind, DEFAULT_CIDRS, PrimaryCidrs, SecondaryCidrs};
 use crate::config::{MachineConfig, ResolvedCidrs};
 use crate::host::addresses::host_networks;
 use crate::state::stored_cidrs::{self, RangesFile, StoredCidrs};
@@ -49,11 +49,12 @@ pub(crate) fn load_saved(machine: &MachineConfig) -> Result<Option<MachineConfig
 fn apply_stored(machine: &MachineConfig, stored: &StoredCidrs) -> Result<MachineConfig, Failure> {
     let primary =
         choice::resolve_existing(machine.ranges.primary(), stored).with_kind(ErrorKind::InvalidConfig)?;
-    let [second_services, second_pods] = second::resolve_existing(machine.cidrs().secondary(), stored.second)
+    let secondary = second::resolve_existing(machine.cidrs().secondary(), stored.second)
         .with_kind(ErrorKind::InvalidConfig)?;
 
     let config = with_primary_cidrs(machine, primary);
-    let ranges = ResolvedCidrs { second_services, second_pods, ..config.cidrs() };
+    let ranges =
+        ResolvedCidrs { second_services: secondary.services, second_pods: secondary.pods, ..config.cidrs() };
     Ok(MachineConfig { ranges: ranges.into(), ..config })
 }
 
@@ -69,7 +70,7 @@ pub(crate) fn refuse_second_overlap(machine: &MachineConfig) -> Result<(), Failu
 /// Whether `network` is a route via a gateway, to a destination within one of `ranges`.
 fn is_route_into(network: &Network, ranges: &SecondaryCidrs) -> bool {
     let Network::Route(destination, Some(_gateway)) = network else { return false };
-    ranges.iter().flatten().any(|range| range.contains(destination))
+    CidrKind::ALL.into_iter().filter_map(|kind| ranges.get(kind)).any(|range| range.contains(destination))
 }
 
 /// Chooses a new cluster's CIDRs. Calls `report` for each default that overlaps a host network.
@@ -88,16 +89,16 @@ pub(crate) fn choose_initial(
     let explicit = requested.primary();
 
     let ranges = choice::choose(explicit, &host).with_kind(ErrorKind::InvalidConfig)?;
-    let [_services, _pods, load_balancers] = ranges;
-    second::refuse_overlap(machine.cidrs().secondary(), load_balancers, &host)
+    second::refuse_overlap(machine.cidrs().secondary(), ranges.load_balancers, &host)
         .with_kind(ErrorKind::InvalidConfig)?;
 
-    for (index, kind) in KINDS.iter().enumerate() {
-        if explicit[index].is_none()
-            && let Some(network) = host.overlap(kind.default)
+    for kind in CidrKind::ALL {
+        let default = DEFAULT_CIDRS[kind];
+        if explicit[kind].is_none()
+            && let Some(network) = host.overlap(default)
         {
-            let range = ranges[index];
-            report(format!("{} get {range}: {} overlaps this machine's {network}", kind.users, kind.default));
+            let range = ranges[kind];
+            report(format!("{} get {range}: {default} overlaps this machine's {network}", kind.users()));
         }
     }
     Ok(ranges)
@@ -105,7 +106,7 @@ pub(crate) fn choose_initial(
 
 /// Returns the configuration with these CIDRs for the primary IP family.
 pub(crate) fn with_primary_cidrs(machine: &MachineConfig, primary: PrimaryCidrs) -> MachineConfig {
-    let [services, pods, load_balancers] = primary;
+    let PrimaryCidrs { services, pods, load_balancers } = primary;
     MachineConfig {
         ranges: ResolvedCidrs { services, pods, load_balancers, ..machine.cidrs() }.into(),
         ..machine.clone()

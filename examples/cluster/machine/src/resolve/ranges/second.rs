@@ -6,7 +6,7 @@ use kube_node::internal::network::host::HostNetwork;
 use super::choice::overlap;
 use super::error::{CidrChangeError, CidrError};
 use crate::config::MachineConfig;
-use crate::config::cidrs::{CidrFlagSpec, KINDS, SecondaryCidrs};
+use crate::config::cidrs::{CidrKind, SecondaryCidrs};
 
 /// Rejects a new cluster whose pod and Service CIDRs have different IP families.
 pub(super) fn check_families(machine: &MachineConfig) -> Result<(), CidrError> {
@@ -29,14 +29,14 @@ pub(super) fn refuse_overlap(
     host: &HostNetwork,
 ) -> Result<(), CidrError> {
     let mut taken = vec![balancers];
-    for (kind, range) in KINDS.iter().zip(second) {
-        let Some(range) = range else { continue };
+    for kind in CidrKind::ALL {
+        let Some(range) = second.get(kind) else { continue };
 
         if let Some(other) = taken.iter().find(|other| overlap(range, **other)) {
-            return Err(overlap_error(kind.flag, range, &other.to_string()));
+            return Err(overlap_error(kind.flag(), range, &other.to_string()));
         }
         if let Some(network) = host.overlap(range) {
-            return Err(overlap_error(kind.flag, range, &format!("this machine's {network}")));
+            return Err(overlap_error(kind.flag(), range, &format!("this machine's {network}")));
         }
         taken.push(range);
     }
@@ -56,19 +56,20 @@ pub(super) fn resolve_existing(
     explicit: SecondaryCidrs,
     stored: SecondaryCidrs,
 ) -> Result<SecondaryCidrs, CidrChangeError> {
-    let mut ranges = stored;
+    for kind in CidrKind::ALL {
+        let Some(range) = explicit.get(kind) else { continue };
+        let flag = kind.flag();
 
-    for (index, range) in explicit.into_iter().enumerate() {
-        let Some(range) = range else { continue };
-        let CidrFlagSpec { flag, users, .. } = KINDS[index];
-
-        match stored[index] {
-            None => return Err(CidrChangeError::SingleStack { flag, range }),
-            Some(stored) if stored.network() != range.network() => {
-                return Err(CidrChangeError::Moved { flag, users, range, stored });
-            }
-            Some(_) => ranges[index] = Some(range),
+        let Some(stored) = stored.get(kind) else {
+            return Err(CidrChangeError::SingleStack { flag, range });
+        };
+        if stored.network() != range.network() {
+            return Err(CidrChangeError::Moved { flag, users: kind.users(), range, stored });
         }
     }
-    Ok(ranges)
+
+    Ok(SecondaryCidrs {
+        services: explicit.services.or(stored.services),
+        pods: explicit.pods.or(stored.pods),
+    })
 }

@@ -29,7 +29,10 @@ fn route(to: &str) -> Network {
 }
 
 fn format_result(ranges: Result<PrimaryCidrs, impl ToString>) -> String {
-    ranges.map_or_else(|error| error.to_string(), |ranges| ranges.map(|range| range.to_string()).join(" "))
+    ranges.map_or_else(
+        |error| error.to_string(),
+        |ranges| ranges.into_values().map(|range| range.to_string()).join(" "),
+    )
 }
 
 #[test]
@@ -60,7 +63,11 @@ fn new_cluster_cidrs_avoid_host_networks() {
 
 #[test]
 fn existing_cluster_keeps_its_cidrs() {
-    let known = ["10.43.0.0/16", "10.42.0.0/16", "10.112.0.0/24"].map(|range| range.parse().ok());
+    let known = crate::config::cidrs::PerCidrKind {
+        services: "10.43.0.0/16".parse().ok(),
+        pods: "10.42.0.0/16".parse().ok(),
+        load_balancers: "10.112.0.0/24".parse().ok(),
+    };
     let stored = StoredCidrs { ranges: known, ..StoredCidrs::default() };
     for (line, expected) in [
         ("", "10.43.0.0/16 10.42.0.0/16 10.112.0.0/24"),
@@ -130,10 +137,11 @@ fn ip_families_are_fixed_at_first_start() {
     let host = HostNetwork::new([lan("fd00:1::7/64")]);
     let refusal = second::refuse_overlap(ranges, dual.cidrs().load_balancers, &host).unwrap_err().to_string();
     assert!(refusal.starts_with("--cluster-cidr fd00:1::/56 overlaps this machine's address"), "{refusal}");
-    assert_eq!(second::resolve_existing([None; 2], ranges), Ok(ranges));
-    assert!(second::resolve_existing(ranges, [None; 2]).unwrap_err().to_string().contains("single-stack"));
+    let none = SecondaryCidrs::default();
+    assert_eq!(second::resolve_existing(none, ranges), Ok(ranges));
+    assert!(second::resolve_existing(ranges, none).unwrap_err().to_string().contains("single-stack"));
     assert!(
-        second::resolve_existing([None, "fd00:9::/56".parse().ok()], ranges)
+        second::resolve_existing(SecondaryCidrs { services: None, pods: "fd00:9::/56".parse().ok() }, ranges)
             .unwrap_err()
             .to_string()
             .contains("addresses of fd00:1::/56")

@@ -239,7 +239,7 @@ fn check_cidrs(target: &PreflightCheckContext) -> Result<Vec<PreflightCheckResul
         .into_iter()
         .map(|conflict| PreflightCheckResult::warning(conflict, remedy));
 
-    let [services, pods, balancers] = cidrs;
-    let ok_message = format!("Services {services}, pods {pods}, load balancers {balancers}");
+    let ok_message =
+        format!("Services {}, pods {}, load balancers {}", cidrs.services, cidrs.pods, cidrs.load_balancers);
     Ok(PreflightCheckResult::problems_or_ok(warnings, ok_message))
 }
