@@ -52,21 +52,29 @@ fn take_field<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     Some(field)
 }
 
+/// Adds a record with a correct checksum, so that random input gets as far as the record's decoder.
+fn put_record(batch: &mut Batch, key: &[u8], value: &[u8]) {
+    batch.put(key, |buffer| {
+        buffer.extend_from_slice(value);
+        buffer.extend_from_slice(&mvcc::checksum(key, value));
+    });
+}
+
 /// Opens a store on records parsed from `bytes`: alternating keys and values, each with a one-byte length prefix.
 pub fn log_record(mut bytes: &[u8]) -> bool {
-    let mut engine = MemoryEngine::default();
+    const FORMAT_KEY: &[u8] = b"f";
+    const FORMAT_VERSION: i64 = 2;
+
     let mut batch = Batch::default();
-    let mut put = |key: &[u8], value: &[u8]| {
-        batch.put(key, |buffer| {
-            buffer.extend_from_slice(value);
-            buffer.extend_from_slice(&mvcc::checksum(key, value));
-        });
-    };
-    put(b"f", &2i64.to_be_bytes());
-    while let (Some(key), Some(value)) = (take_field(&mut bytes), take_field(&mut bytes)) {
-        put(key, value);
+    put_record(&mut batch, FORMAT_KEY, &FORMAT_VERSION.to_be_bytes());
+    while let Some(key) = take_field(&mut bytes)
+        && let Some(value) = take_field(&mut bytes)
+    {
+        put_record(&mut batch, key, value);
     }
+
     // Most inputs give invalid records, so loading usually fails.
+    let mut engine = MemoryEngine::default();
     engine.commit(&batch).is_ok() && MvccState::load(&engine, Instant::now()).is_ok()
 }
 
@@ -115,13 +123,17 @@ pub fn token(bytes: &[u8]) -> bool {
 /// Returns a sample state with a lease, puts, an overwrite and a delete.
 #[cfg(all(feature = "server", feature = "raft"))]
 fn sample_state() -> MvccState {
+    const LEASE_ID: i64 = 7;
     let mut state = MvccState::new(true);
+
     // Ignore errors while building the sample state: none are expected, and a failure would only make the
     // sample smaller.
-    let _ = state.grant(7, std::time::Duration::from_secs(60), Instant::now());
-    let puts =
-        ["a", "b", "c"].map(|key| PutRequest::new(key, "one").with_lease(if key == "a" { 7 } else { 0 }));
-    let _ = state.apply(TxnRequest::of(puts.map(Into::into)));
+    let _ = state.grant(LEASE_ID, std::time::Duration::from_secs(60), Instant::now());
+    let _ = state.apply(TxnRequest::of([
+        PutRequest::new("a", "one").with_lease(LEASE_ID).into(),
+        PutRequest::new("b", "one").into(),
+        PutRequest::new("c", "one").into(),
+    ]));
     let _ = state.apply(TxnRequest::of([PutRequest::new("a", "two").into(), DeleteRequest::key("b").into()]));
     state.publish(i64::MAX);
     state

@@ -63,14 +63,15 @@ pub(super) async fn compaction_names_its_revision(store: &impl Store) {
         Err(Error::Compacted { compacted }) if compacted == at,
         "a read before the compacted revision is `Compacted`, with that revision"
     );
-    let txn =
-        TxnRequest::of([RangeRequest::key("a").at_revision(at - 1).into(), DeleteRequest::key("a").into()]);
-    let result = store.txn(txn).await;
+
+    let compacted_read = RangeRequest::key("a").at_revision(at - 1);
+    let result = store.txn(TxnRequest::of([compacted_read.into(), DeleteRequest::key("a").into()])).await;
     assert_matches!(
         result,
         Err(Error::Compacted { compacted }) if compacted == at,
         "a range in a transaction is refused too"
     );
+
     let result = store.compact(at).await;
     assert_matches!(
         result,

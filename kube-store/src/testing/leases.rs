@@ -112,12 +112,14 @@ pub(super) async fn are_kept_alive_and_listed(store: &impl Store) {
         Err(Error::Precondition(Precondition::LeaseExists(42))),
         "granting an ID twice is `LeaseExists`"
     );
+
     let kept = store.lease(LeaseRequest::KeepAlive { id: 42 }).await.unwrap();
     assert_eq!(
         kept,
         LeaseResponse::KeptAlive { id: 42, ttl: LONG_TTL },
         "a keep-alive restarts the whole TTL"
     );
+
     grant(store, LARGE_ID, LONG_TTL).await;
     grant(store, 99, LONG_TTL / 2).await;
     let LeaseResponse::Leases(mut ids) = store.lease(LeaseRequest::List).await.unwrap() else {

@@ -21,8 +21,10 @@ pub(super) async fn counters_follow_a_key(store: &impl Store) {
         (&b"a"[..], &b"2"[..]),
         "a read returns the key with its last value"
     );
+
     let put = store.put_with(PutRequest::new("a", "3").with_prev()).await.unwrap();
     assert_eq!(put.prev, Some(kv), "a put with `prev_kv` returns the pair that it overwrote");
+
     let deleted = store.delete("a").await.unwrap();
     assert_eq!(
         (deleted.deleted, deleted.revision),
@@ -31,6 +33,7 @@ pub(super) async fn counters_follow_a_key(store: &impl Store) {
     );
     let nothing = store.delete("a").await.unwrap();
     assert_eq!((nothing.deleted, nothing.revision), (0, changed + 2), "deleting nothing makes no revision");
+
     let again = store.put("a", "4").await.unwrap();
     let kv = store.get("a").await.unwrap().unwrap();
     assert_eq!((kv.create_revision, kv.version), (again, 1), "a key that comes back starts again");
@@ -86,8 +89,12 @@ pub(super) async fn pages_are_one_snapshot(store: &impl Store) {
         (4, true, 10),
         "a page has `limit` keys, `more`, and the count of the whole range"
     );
+
+    // Both changes fall into a later page, which must not show them.
     store.delete("/p/5").await.unwrap();
     store.put("/p/55", "new").await.unwrap();
+
+    // The bound ends the loop even if the store always reports `more`.
     let mut seen = keys(&first.kvs);
     let mut page = first.clone();
     while page.more && seen.len() <= 10 {

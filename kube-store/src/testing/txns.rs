@@ -124,19 +124,29 @@ pub(super) async fn conditions_on_ranges(store: &impl Store) {
     }
 }
 
+fn put(key: &'static str) -> Op {
+    PutRequest::new(key, "x").into()
+}
+
+fn delete(prefix: &'static str) -> Op {
+    DeleteRequest::prefix(prefix).into()
+}
+
+fn nested(ops: Vec<Op>) -> Op {
+    TxnRequest::of(ops).into()
+}
+
 pub(super) async fn a_key_is_changed_once(store: &impl Store) {
-    let put = |key: &'static str| Op::from(PutRequest::new(key, "x"));
-    let delete = |prefix: &'static str| Op::from(DeleteRequest::prefix(prefix));
-    let inner = |ops: Vec<Op>| Op::from(TxnRequest::of(ops));
-    for ops in [
+    let conflicting = [
         vec![put("a"), put("a")],
         vec![put("a"), delete("a")],
         vec![delete("a"), put("ab")],
-        vec![put("a"), inner(vec![put("a")])],
-        vec![inner(vec![put("a")]), delete("a")],
-        vec![put("a"), inner(vec![delete("a")])],
-        vec![inner(vec![put("a")]), inner(vec![put("a")])],
-    ] {
+        vec![put("a"), nested(vec![put("a")])],
+        vec![nested(vec![put("a")]), delete("a")],
+        vec![put("a"), nested(vec![delete("a")])],
+        vec![nested(vec![put("a")]), nested(vec![put("a")])],
+    ];
+    for ops in conflicting {
         let result = store.txn(TxnRequest::of(ops.clone())).await;
         assert_matches!(
             result,
@@ -150,10 +160,11 @@ pub(super) async fn a_key_is_changed_once(store: &impl Store) {
             "{ops:?} is `DuplicateKey` in the failure branch too"
         );
     }
+
     let either = TxnRequest::default().and_then(PutRequest::new("a", "1")).or_else(PutRequest::new("a", "2"));
-    let fine =
-        vec![inner(vec![]), either.into(), put("b"), delete("c"), delete("c"), inner(vec![delete("c")])];
-    let result = store.txn(TxnRequest::of(fine)).await;
+    let valid =
+        vec![nested(vec![]), either.into(), put("b"), delete("c"), delete("c"), nested(vec![delete("c")])];
+    let result = store.txn(TxnRequest::of(valid)).await;
     assert_matches!(
         result,
         Ok(response) if response.succeeded,
@@ -182,27 +193,30 @@ pub(super) async fn empty_keys_are_invalid(store: &impl Store) {
 }
 
 pub(super) async fn keeps_value_or_lease(store: &impl Store) {
-    let keep = |key: &'static str| PutRequest { ignore_value: true, ..PutRequest::new(key, "") };
-    let result = store.put_with(keep("k")).await;
+    let keep_value = PutRequest { ignore_value: true, ..PutRequest::new("k", "") };
+    let result = store.put_with(keep_value.clone()).await;
     assert_matches!(
         result,
         Err(Error::Precondition(Precondition::KeyNotFound)),
         "`ignore_value` on a missing key is `KeyNotFound`"
     );
+
     store.put("k", "v").await.unwrap();
-    store.put_with(keep("k")).await.unwrap();
+    store.put_with(keep_value.clone()).await.unwrap();
     let kv = store.get("k").await.unwrap().unwrap();
     assert_eq!(
         (kv.value.as_ref(), kv.version),
         (&b"v"[..], 2),
         "`ignore_value` keeps the value, and raises the version"
     );
-    let result = store.put_with(PutRequest { value: "x".into(), ..keep("k") }).await;
+
+    let result = store.put_with(PutRequest { value: "x".into(), ..keep_value }).await;
     assert_matches!(
         result,
         Err(Error::Invalid(InvalidRequest::ValueProvided)),
         "`ignore_value` with a value is `ValueProvided`: call `TxnRequest::validate`"
     );
+
     let lease = PutRequest { ignore_lease: true, ..PutRequest::new("k", "").with_lease(1) };
     let result = store.put_with(lease).await;
     assert_matches!(

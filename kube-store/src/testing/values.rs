@@ -3,7 +3,9 @@
 use bytes::Bytes;
 
 use super::{keys, next_events};
-use crate::{Compare, DeleteRequest, PutRequest, RangeRequest, Store, StoreExt, TxnRequest, WatchRequest};
+use crate::{
+    Compare, DeleteRequest, KeyValue, PutRequest, RangeRequest, Store, StoreExt, TxnRequest, WatchRequest,
+};
 
 pub(super) async fn large_values_are_kept(store: &impl Store) {
     // Random letters neither compress well nor depend on an encoding.
@@ -22,21 +24,13 @@ pub(super) async fn binary_values_are_kept(store: &impl Store) {
 
 /// Checks that `value` comes back unchanged on each way out of the store.
 async fn check_round_trip(store: &impl Store, key: &'static str, value: Bytes) {
-    let check = |way: &str, found: Option<&Bytes>| {
-        let found = found.unwrap_or_else(|| panic!("{way} lacks the key {key:?}"));
-        let equal_bytes = found.iter().zip(&value).take_while(|(found, put)| found == put).count();
-        assert!(
-            *found == value,
-            "{way} has another value of {key:?}: {} bytes for {}, which differ from byte {equal_bytes} on",
-            found.len(),
-            value.len(),
-        );
-    };
-
     let mut watch = store.watch(WatchRequest::key(key)).await.unwrap();
     store.put(key, value.clone()).await.expect("the store accepts the value");
-    check("a range", store.get(key).await.unwrap().as_ref().map(|kv| &kv.value));
-    check("a watch event", Some(&next_events(&mut watch).await.events[0].kv.value));
+
+    let read = store.get(key).await.unwrap();
+    assert_value("a range", key, read.as_ref(), &value);
+    let watched = next_events(&mut watch).await;
+    assert_value("a watch event", key, Some(&watched.events[0].kv), &value);
 
     let longer = Bytes::from([&value[..], b" "].concat());
     for (given, holds) in [(value.clone(), true), (longer, false)] {
@@ -49,7 +43,19 @@ async fn check_round_trip(store: &impl Store, key: &'static str, value: Bytes) {
     }
 
     let deleted = store.delete_with(DeleteRequest::key(key).with_prev()).await.unwrap();
-    check("a delete with `prev_kv`", deleted.prev.first().map(|kv| &kv.value));
+    assert_value("a delete with `prev_kv`", key, deleted.prev.first(), &value);
+}
+
+/// Asserts that `source` returned the expected value. Unlike `assert_eq!`, this does not print large values.
+fn assert_value(source: &str, key: &str, found: Option<&KeyValue>, expected: &Bytes) {
+    let Some(KeyValue { value, .. }) = found else { panic!("{source} lacks the key {key:?}") };
+    let equal_bytes = value.iter().zip(expected).take_while(|(found, put)| found == put).count();
+    assert!(
+        value == expected,
+        "{source} has another value of {key:?}: {} bytes for {}, which differ from byte {equal_bytes} on",
+        value.len(),
+        expected.len(),
+    );
 }
 
 pub(super) async fn keys_are_byte_strings(store: &impl Store) {

@@ -20,9 +20,11 @@ pub(super) async fn reports_in_order(store: &impl Store) {
         store.revision().await.unwrap(),
         "a watch knows the revision at which it was established"
     );
+
     let first = store.put("/w/a", "1").await.unwrap();
     store.put("/other", "x").await.unwrap();
     let third = store.delete("/w/a").await.unwrap().revision;
+
     let put = next_events(&mut watch).await;
     assert_eq!(
         (put.revision, put.events.len()),
@@ -72,10 +74,12 @@ pub(super) async fn starts_where_told(store: &impl Store) {
         );
         assert_eq!(response.events[0].prev, None, "previous values come only when asked for");
     }
+
     store.put("a", "3").await.unwrap();
     store.put("a", "4").await.unwrap();
     assert_eq!(next_events(&mut past).await.revision, first + 2, "new changes follow the past ones");
     assert_eq!(next_events(&mut ahead).await.revision, first + 3, "a watch from the future waits for it");
+
     store.compact(first + 2).await.unwrap();
     let result = store.watch(WatchRequest::key("a").from_revision(first + 1)).await;
     assert_matches!(
@@ -185,6 +189,7 @@ pub(super) async fn loses_nothing_under_load(store: &Arc<dyn Store>) {
     for watcher in 0..WRITERS {
         let store = store.clone();
         tasks.spawn(async move {
+            // Stagger the watchers, so that each starts at a different point of the writes.
             for _ in 0..watcher * 7 {
                 tokio::task::yield_now().await;
             }

@@ -1,4 +1,6 @@
 //! A simulated disk that loses or tears unsynced writes on a crash, with optional injected durability bugs.
+//!
+//! A batch is written as one log record: each key and value with a length prefix, and then a CRC-32.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -17,6 +19,18 @@ type DiskWrite = (Vec<u8>, Option<Vec<u8>>);
 
 /// The number of batches that a faulty disk acknowledges before they are durable.
 const MAX_DELAYED_BATCHES: usize = 8;
+/// The length prefix that stands for the missing value of a delete.
+const DELETE_LENGTH: u32 = u32::MAX;
+
+// The engine keys that the simulation recognizes. `raft::record` and `mvcc::record` define them.
+pub(super) const RAFT_PREFIX: &[u8] = b"r";
+pub(super) const HARD_STATE_KEY: &[u8] = b"rh";
+pub(super) const IDENTITY_KEY: &[u8] = b"ri";
+pub(super) const TRUNCATED_POSITION_KEY: &[u8] = b"rt";
+const APPLIED_KEY: &[u8] = b"ra";
+const INSTALL_MARKER_KEY: &[u8] = b"rs";
+const COMPACTION_KEY: &[u8] = b"m";
+const VERSION_PREFIX: &[u8] = b"v";
 
 /// A simulated storage engine with a write-ahead log. A batch takes effect once its log record is complete.
 #[derive(Debug, Clone, Default)]
@@ -39,53 +53,34 @@ impl SimDisk {
     /// Starts writing a batch. Fails if it has conflicting entries for a key, since engines may apply them in
     /// any order.
     pub(super) fn begin(&mut self, batch: &Batch) -> InvariantResult {
-        let mut record = Vec::new();
         let mut seen = BTreeMap::new();
         for (key, value) in batch.iter() {
-            if seen.insert(key, value).is_some_and(|other| other != value) {
+            let earlier = seen.insert(key, value);
+            if earlier.is_some_and(|earlier| earlier != value) {
                 return Invariant::Batch.broken(format!("a batch holds {} twice", key.escape_ascii()));
             }
         }
-        for (key, value) in batch.iter() {
-            for part in [Some(key), value] {
-                let length = part.map_or(u32::MAX, |part| u32::try_from(part.len()).unwrap_or(0));
-                record.extend_from_slice(&length.to_be_bytes());
-                record.extend_from_slice(part.unwrap_or_default());
-            }
-        }
-        record.extend_from_slice(&crc32fast::hash(&record).to_be_bytes());
-        self.writing = Some(record);
+
+        self.writing = Some(encode_record(batch));
         Ok(())
     }
 
     /// Completes the pending write. A faulty disk may delay part of it.
     pub(super) fn sync(&mut self) {
-        let Some(writes) = self.writing.take().and_then(|record| decode_record(&record)) else { return };
-        let fault = self.fault;
-        let writes = self.apply_snapshot_fault(writes);
-        let (delayed, now): (Vec<_>, Vec<_>) =
-            writes.into_iter().partition(|(key, _)| is_delayed(fault, key));
-        self.put(now);
-        self.delayed.push_back(delayed);
-        while self.delayed.len() > MAX_DELAYED_BATCHES || (self.fault.is_none() && !self.delayed.is_empty()) {
-            let due = self.delayed.pop_front().unwrap_or_default();
-            self.put(due);
-        }
-    }
+        let Some(record) = self.writing.take() else { return };
+        let Some(mut writes) = decode_record(&record) else { return };
+        self.apply_snapshot_fault(&mut writes);
 
-    /// Applies the injected snapshot-install bug, if any, to a batch.
-    fn apply_snapshot_fault(&self, mut writes: Vec<DiskWrite>) -> Vec<DiskWrite> {
-        const INSTALL_MARKER_KEY: &[u8] = b"rs";
-        match self.fault {
-            Some(Mutation::ForgetMark) => writes.retain(|(key, _)| key != INSTALL_MARKER_KEY),
-            Some(Mutation::EarlySwap)
-                if writes.iter().any(|(key, value)| is_version(key) && value.is_some()) =>
-            {
-                writes.push((INSTALL_MARKER_KEY.to_vec(), None));
-            }
-            _ => {}
+        let (delayed, immediate): (Vec<_>, Vec<_>) =
+            writes.into_iter().partition(|(key, _)| self.is_delayed(key));
+        self.persist(immediate);
+        self.delayed.push_back(delayed);
+
+        let max_delayed = if self.fault.is_some() { MAX_DELAYED_BATCHES } else { 0 };
+        while self.delayed.len() > max_delayed {
+            let due = self.delayed.pop_front().unwrap_or_default();
+            self.persist(due);
         }
-        writes
     }
 
     /// Discards the pending write, as the OS does after a failed sync.
@@ -102,11 +97,13 @@ impl SimDisk {
             1 => record.truncate(rng.usize(..=record.len())),
             _ => {}
         }
+
+        // A correct engine notices a torn record by its checksum, and drops all of it.
         let surviving = match self.fault {
-            Some(Mutation::TornBatch) => parse(&record),
+            Some(Mutation::TornBatch) => decode_writes(&record),
             _ => decode_record(&record).unwrap_or_default(),
         };
-        self.put(surviving);
+        self.persist(surviving);
     }
 
     /// Erases the disk.
@@ -116,7 +113,29 @@ impl SimDisk {
         self.durable.lock().clear();
     }
 
-    fn put(&self, writes: Vec<DiskWrite>) {
+    /// Applies the injected snapshot-install bug, if any, to a batch.
+    fn apply_snapshot_fault(&self, writes: &mut Vec<DiskWrite>) {
+        match self.fault {
+            Some(Mutation::ForgetMark) => writes.retain(|(key, _)| key != INSTALL_MARKER_KEY),
+            Some(Mutation::EarlySwap) if writes.iter().any(puts_key_version) => {
+                writes.push((INSTALL_MARKER_KEY.to_vec(), None));
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns whether the injected bug makes the disk acknowledge this record before it is durable.
+    fn is_delayed(&self, key: &[u8]) -> bool {
+        match self.fault {
+            Some(Mutation::AckBeforeSync) => true,
+            Some(Mutation::MarkerBeforeData) => !key.starts_with(RAFT_PREFIX),
+            Some(Mutation::DataBeforeMarker) => key == APPLIED_KEY,
+            Some(Mutation::ForgetCompaction) => key == COMPACTION_KEY,
+            _ => false,
+        }
+    }
+
+    fn persist(&self, writes: Vec<DiskWrite>) {
         let mut durable = self.durable.lock();
         for (key, value) in writes {
             match value {
@@ -127,30 +146,66 @@ impl SimDisk {
     }
 }
 
-/// Returns whether `key` is the record of an MVCC key version.
-fn is_version(key: &[u8]) -> bool {
-    key.first() == Some(&b'v')
+impl Engine for SimDisk {
+    fn scan(&self, prefix: &[u8], visit: &mut ScanCallback<'_>) -> io::Result<()> {
+        let durable = self.durable.lock();
+        for (key, value) in durable.range(prefix.to_vec()..) {
+            if !key.starts_with(prefix) {
+                break;
+            }
+            visit(key, value)?;
+        }
+        Ok(())
+    }
+
+    fn commit(&mut self, batch: &Batch) -> io::Result<()> {
+        self.begin(batch).map_err(io::Error::other)?;
+        self.sync();
+        Ok(())
+    }
+
+    fn disk_bytes(&self) -> u64 {
+        0
+    }
 }
 
-/// Returns whether the injected bug makes the disk acknowledge this record before it is durable.
-fn is_delayed(fault: Option<Mutation>, key: &[u8]) -> bool {
-    match fault {
-        Some(Mutation::AckBeforeSync) => true,
-        Some(Mutation::MarkerBeforeData) => key.first() != Some(&b'r'),
-        Some(Mutation::DataBeforeMarker) => key == b"ra",
-        Some(Mutation::ForgetCompaction) => key == b"m",
-        _ => false,
+/// Returns whether a write stores the record of an MVCC key version.
+fn puts_key_version((key, value): &DiskWrite) -> bool {
+    key.starts_with(VERSION_PREFIX) && value.is_some()
+}
+
+fn encode_record(batch: &Batch) -> Vec<u8> {
+    let mut record = Vec::new();
+    for (key, value) in batch.iter() {
+        put_field(&mut record, key);
+        match value {
+            Some(value) => put_field(&mut record, value),
+            None => record.extend_from_slice(&DELETE_LENGTH.to_be_bytes()),
+        }
     }
+
+    let checksum = crc32fast::hash(&record);
+    record.extend_from_slice(&checksum.to_be_bytes());
+    record
+}
+
+fn put_field(record: &mut Vec<u8>, field: &[u8]) {
+    let length = u32::try_from(field.len()).unwrap_or(0);
+    record.extend_from_slice(&length.to_be_bytes());
+    record.extend_from_slice(field);
 }
 
 /// Decodes a log record, or returns `None` if its checksum does not match.
 fn decode_record(record: &[u8]) -> Option<Vec<DiskWrite>> {
-    let (body, sum) = record.split_last_chunk::<4>()?;
-    (crc32fast::hash(body) == u32::from_be_bytes(*sum)).then(|| parse(body))
+    let (body, checksum) = record.split_last_chunk::<4>()?;
+    if crc32fast::hash(body) != u32::from_be_bytes(*checksum) {
+        return None;
+    }
+    Some(decode_writes(body))
 }
 
 /// Decodes all complete writes in a possibly truncated record.
-fn parse(mut rest: &[u8]) -> Vec<DiskWrite> {
+fn decode_writes(mut rest: &[u8]) -> Vec<DiskWrite> {
     let mut writes = Vec::new();
     while let Some(Some(key)) = take_field(&mut rest) {
         let Some(value) = take_field(&mut rest) else { break };
@@ -163,29 +218,12 @@ fn parse(mut rest: &[u8]) -> Vec<DiskWrite> {
 fn take_field<'a>(rest: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     let (length, after) = rest.split_first_chunk::<4>()?;
     let length = u32::from_be_bytes(*length);
-    if length == u32::MAX {
+    if length == DELETE_LENGTH {
         *rest = after;
         return Some(None);
     }
-    let (part, after) = after.split_at_checked(length as usize)?;
+
+    let (field, after) = after.split_at_checked(length as usize)?;
     *rest = after;
-    Some(Some(part))
-}
-
-impl Engine for SimDisk {
-    fn scan(&self, prefix: &[u8], visit: &mut ScanCallback<'_>) -> io::Result<()> {
-        let durable = self.durable.lock();
-        let from = durable.range(prefix.to_vec()..);
-        from.take_while(|(key, _)| key.starts_with(prefix)).try_for_each(|(key, value)| visit(key, value))
-    }
-
-    fn commit(&mut self, batch: &Batch) -> io::Result<()> {
-        self.begin(batch).map_err(io::Error::other)?;
-        self.sync();
-        Ok(())
-    }
-
-    fn disk_bytes(&self) -> u64 {
-        0
-    }
+    Some(Some(field))
 }

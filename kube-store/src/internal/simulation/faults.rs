@@ -6,29 +6,40 @@ use crate::raft::{MemberChange, MemberInfo, RaftCommand};
 
 /// The cluster size limit, however often members are replaced.
 const MAX_MEMBERS: usize = 5;
+/// The smallest number of voters that keeps a quorum after losing one of them.
+const MIN_REDUNDANT_VOTERS: usize = 3;
+/// The time between the request to add a member and the start of its process.
+const JOIN_DELAY_MS: u64 = 100;
+
+/// The directions in which a partition blocks frames.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Partition {
+    OneWay,
+    BothWays,
+}
 
 impl Simulation {
-    /// The maximum number of members in the simulated cluster, however often members are replaced.
+    /// Injects a random fault, or simulates a random action of an operator.
     pub(super) fn inject_fault(&mut self) {
         if self.settings.removes_leaders {
-            return self.remove_leader();
+            self.remove_leader();
+            return;
         }
         if self.settings.variety == OperationMix::Wide && self.rng.u8(..16) == 0 {
-            return self.fill_disk();
+            self.fill_disk();
+            return;
         }
+
         match self.rng.u8(..16) {
             0..3 => self.crash_one(),
             3 => self.crash_all(),
-            4 | 5 => self.partition(true),
-            6 => self.partition(false),
+            4 | 5 => self.partition(Partition::BothWays),
+            6 => self.partition(Partition::OneWay),
             7..10 => {
                 self.log(|| "the network heals".into());
                 self.network.heal();
             }
-            10 => {
-                self.network.loss = self.rng.u16(..300);
-                self.network.delay = 5 + self.rng.u64(..80);
-            }
+            10 => self.degrade_network(),
             11 => self.pause_one(),
             12 => self.fail_disk(),
             13 => self.transfer_leadership(),
@@ -43,9 +54,11 @@ impl Simulation {
         self.network.loss = self.rng.u16(..600);
         let Some(leader) = self.leader() else { return };
         let Some(members) = self.members_seen_by(leader) else { return };
-        let change = match members.len() {
-            2.. => MemberChange::Remove(leader),
-            _ => MemberChange::Add(self.new_member(false)),
+
+        let change = if members.len() >= 2 {
+            MemberChange::Remove(leader)
+        } else {
+            MemberChange::Add(self.new_voter())
         };
         self.log(|| format!("member {leader} is asked for {change:?}"));
         self.propose(leader, RaftCommand::Members(vec![change]));
@@ -58,29 +71,38 @@ impl Simulation {
     }
 
     fn crash_all(&mut self) {
-        let ids: Vec<u64> = self.nodes.keys().copied().collect();
-        ids.into_iter().for_each(|id| self.crash(id));
+        for id in self.member_ids() {
+            self.crash(id);
+        }
     }
 
-    /// Partitions the members into two groups, in both directions or only one.
-    fn partition(&mut self, both_ways: bool) {
+    /// Partitions the members into two groups.
+    fn partition(&mut self, kind: Partition) {
         self.network.heal();
+
         // Isolating the leader reveals whether it serves reads after its read lease should have expired.
         let isolated = if self.settings.lease_reads { self.leader() } else { None };
-        let (left, right): (Vec<u64>, Vec<u64>) = self
-            .nodes
-            .keys()
-            .copied()
-            .partition(|id| isolated.map_or_else(|| self.rng.bool(), |it| *id == it));
+        let (left, right): (Vec<u64>, Vec<u64>) =
+            self.member_ids().into_iter().partition(|id| match isolated {
+                Some(leader) => *id == leader,
+                None => self.rng.bool(),
+            });
+
+        let both_ways = kind == Partition::BothWays;
         self.log(|| format!("cut: {left:?} and {right:?}, both ways: {both_ways}"));
-        for a in &left {
-            for b in &right {
-                self.network.cut(*a, *b);
+        for &from in &left {
+            for &to in &right {
+                self.network.cut(from, to);
                 if both_ways {
-                    self.network.cut(*b, *a);
+                    self.network.cut(to, from);
                 }
             }
         }
+    }
+
+    fn degrade_network(&mut self) {
+        self.network.loss = self.rng.u16(..300);
+        self.network.delay = 5 + self.rng.u64(..80);
     }
 
     fn pause_one(&mut self) {
@@ -113,57 +135,80 @@ impl Simulation {
     }
 
     fn transfer_leadership(&mut self) {
-        if let (Some(id), Some(to)) = (self.random_running_member(), self.random_running_member()) {
-            self.log(|| format!("member {id} is asked to let {to} lead"));
-            self.input(id, SimInput::Transfer(to));
-        }
+        let Some(id) = self.random_running_member() else { return };
+        let Some(to) = self.random_running_member() else { return };
+        self.log(|| format!("member {id} is asked to let {to} lead"));
+        self.input(id, SimInput::Transfer(to));
     }
 
     /// Simulates an operator who adds or removes a member, promotes a learner, or replaces a member in one step.
     fn change_members(&mut self) {
         let Some(id) = self.random_running_member() else { return };
         let Some(members) = self.members_seen_by(id) else { return };
-        let learners = members.iter().filter(|m| m.learner).map(|m| m.id);
-        let lost = members.iter().map(|m| m.id).find(|id| self.nodes.get(id).is_none_or(|n| n.wiped));
-        let any = |rng: &mut fastrand::Rng| members.get(rng.usize(..members.len())).map(|m| m.id);
-        let full = members.len() >= MAX_MEMBERS;
-        let mut changes = Vec::new();
-        if let Some(lost) = lost {
-            changes.push(MemberChange::Remove(lost));
-            changes.push(MemberChange::Add(self.new_member(true)));
-        } else if let Some(learner) = learners.min() {
-            changes.push(MemberChange::Promote(learner));
-            if full {
-                changes.extend(any(&mut self.rng).filter(|id| *id != learner).map(MemberChange::Remove));
-            }
-        } else if full || (members.len() > 3 && self.rng.bool()) {
-            changes.extend(any(&mut self.rng).map(MemberChange::Remove));
-        } else {
-            let learner = self.rng.bool();
-            changes.push(MemberChange::Add(self.new_member(learner)));
-        }
+
+        let changes = self.pick_member_changes(&members);
         self.log(|| format!("member {id} is asked for {changes:?}"));
         self.propose(id, RaftCommand::Members(changes));
     }
 
-    fn new_member(&mut self, learner: bool) -> MemberInfo {
+    /// Picks the operator's next change to a membership, which must not be empty.
+    fn pick_member_changes(&mut self, members: &[MemberInfo]) -> Vec<MemberChange> {
+        // A member that never started or has lost its disk is replaced before anything else changes.
+        let lost = members.iter().find(|member| self.nodes.get(&member.id).is_none_or(|node| node.wiped));
+        if let Some(lost) = lost {
+            return vec![MemberChange::Remove(lost.id), MemberChange::Add(self.new_learner())];
+        }
+
+        let is_full = members.len() >= MAX_MEMBERS;
+        let learners = members.iter().filter(|member| member.learner);
+        if let Some(learner) = learners.map(|member| member.id).min() {
+            let mut changes = vec![MemberChange::Promote(learner)];
+            if is_full {
+                let removed = self.random_member_of(members);
+                if removed != learner {
+                    changes.push(MemberChange::Remove(removed));
+                }
+            }
+            return changes;
+        }
+
+        if is_full || (members.len() > MIN_REDUNDANT_VOTERS && self.rng.bool()) {
+            return vec![MemberChange::Remove(self.random_member_of(members))];
+        }
+        let added = if self.rng.bool() { self.new_learner() } else { self.new_voter() };
+        vec![MemberChange::Add(added)]
+    }
+
+    fn random_member_of(&mut self, members: &[MemberInfo]) -> u64 {
+        members[self.rng.usize(..members.len())].id
+    }
+
+    /// Allocates a member ID, and schedules the start of that member.
+    fn new_voter(&mut self) -> MemberInfo {
         self.max_member_id += 1;
         let id = self.max_member_id;
-        self.schedule(self.now + 100, SimEvent::Restart(id));
-        MemberInfo { learner, ..MemberInfo::new(id) }
+        self.schedule(self.now + JOIN_DELAY_MS, SimEvent::Restart(id));
+        MemberInfo { learner: false, ..MemberInfo::new(id) }
+    }
+
+    fn new_learner(&mut self) -> MemberInfo {
+        MemberInfo { learner: true, ..self.new_voter() }
     }
 
     /// Destroys a member's disk permanently. At most one disk is lost, since the cluster cannot survive more.
     fn wipe_one(&mut self) {
-        let members = self.nodes.len() as u64;
-        if members < self.settings.members || self.nodes.values().any(|node| node.wiped) {
+        let started = self.nodes.len() as u64;
+        if started < self.settings.members || self.nodes.values().any(|node| node.wiped) {
             return;
         }
+
         let Some(id) = self.random_running_member() else { return };
-        let voters = |members: Vec<MemberInfo>| members.iter().filter(|member| !member.learner).count();
-        if self.members_seen_by(id).map_or(0, voters) < 3 {
+        let Some(members) = self.members_seen_by(id) else { return };
+        let voters = members.iter().filter(|member| !member.learner).count();
+        if voters < MIN_REDUNDANT_VOTERS {
             return;
         }
+
         self.log(|| format!("member {id} loses its disk"));
         self.crash(id);
         if let Some(node) = self.nodes.get_mut(&id) {

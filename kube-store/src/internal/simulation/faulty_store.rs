@@ -89,12 +89,17 @@ impl FaultyStore {
     /// Acknowledges a put without applying it.
     async fn drop_write(&self, request: &TxnRequest) -> Result<TxnResponse> {
         let revision = self.inner.revision().await? + 1;
-        let put = |_: &Op| OpResult::Put(PutResponse { revision, ..PutResponse::default() });
-        let results = request.success.iter().map(put).collect();
+        let put = OpResult::Put(PutResponse { revision, ..PutResponse::default() });
+        let results = request.success.iter().map(|_| put.clone()).collect();
         Ok(TxnResponse { revision, succeeded: true, results })
+    }
+
+    fn inner_metadata(&self) -> Result<&dyn Metadata> {
+        Ok(self.inner.metadata().ok_or(InvalidRequest::Unsupported("metadata records"))?)
     }
 }
 
+/// Returns whether a transaction consists only of unconditional puts.
 fn is_put(request: &TxnRequest) -> bool {
     request.compares.is_empty() && request.success.iter().all(|op| matches!(op, Op::Put(_)))
 }
@@ -113,7 +118,11 @@ impl Store for FaultyStore {
         }
         let mut response = self.inner.range(request).await?;
         if self.fault == StoreFault::WrongLease {
-            response.kvs.iter_mut().filter(|kv| kv.lease != 0).for_each(|kv| kv.lease += 1);
+            for kv in &mut response.kvs {
+                if kv.lease != 0 {
+                    kv.lease += 1;
+                }
+            }
         }
         Ok(response)
     }
@@ -177,12 +186,6 @@ impl Store for FaultyStore {
 
     async fn status(&self) -> Result<StoreStatus> {
         self.inner.status().await
-    }
-}
-
-impl FaultyStore {
-    fn inner_metadata(&self) -> Result<&dyn Metadata> {
-        Ok(self.inner.metadata().ok_or(InvalidRequest::Unsupported("metadata records"))?)
     }
 }
 
@@ -282,8 +285,10 @@ impl Stream for FaultyWatch {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = &mut *self;
-        let is_greedy = this.fault == StoreFault::LoseWhenSlow;
-        while this.ready.is_empty() || is_greedy {
+
+        // To lose responses, the watch reads all that are available and then drops those that overflow its buffer.
+        let reads_ahead = this.fault == StoreFault::LoseWhenSlow;
+        while this.ready.is_empty() || reads_ahead {
             match this.inner.poll_next_unpin(cx) {
                 Poll::Ready(Some(Ok(response))) => this.push_response(response),
                 Poll::Ready(last) if this.ready.is_empty() => return Poll::Ready(last),
@@ -291,7 +296,7 @@ impl Stream for FaultyWatch {
                 Poll::Ready(_) | Poll::Pending => break,
             }
         }
-        if is_greedy && this.ready.len() > MAX_BUFFERED {
+        if reads_ahead {
             this.ready.truncate(MAX_BUFFERED);
         }
         Poll::Ready(this.ready.pop_front())

@@ -1,5 +1,6 @@
 //! Injects crashes during snapshot installs.
 
+use super::disk::{IDENTITY_KEY, RAFT_PREFIX, TRUNCATED_POSITION_KEY};
 use super::event_loop::Simulation;
 use crate::raft::core::{RaftCore, RaftDriverActions};
 
@@ -25,21 +26,30 @@ impl InstallStep {
 
     /// Returns the install phase that a batch belongs to, or `None` if it is not part of a snapshot install.
     fn from_work(core: &RaftCore, work: &RaftDriverActions) -> Option<Self> {
+        if work.replaced {
+            return Some(Self::Swap);
+        }
+
+        // Every batch outside a snapshot install writes the applied index, so a batch without a put is part of one.
         let puts: Vec<&[u8]> =
             work.batch.iter().filter(|(_, value)| value.is_some()).map(|(key, _)| key).collect();
-        let has = |key: &[u8]| puts.contains(&key);
-        // Every batch outside a snapshot install writes the applied index.
-        match puts.first() {
-            _ if work.replaced => Some(Self::Swap),
-            None if core.is_installing() => Some(Self::Clear),
-            None => Some(Self::Litter),
-            // The last batch of the cleanup after an interrupted snapshot install writes a new member's
-            // initial state, without the cluster and member IDs.
-            _ if core.position().index == 0 && has(b"rt") && !has(b"ri") => Some(Self::Litter),
-            _ if !core.is_installing() => None,
-            Some(key) if key.starts_with(b"r") => Some(Self::Mark),
-            Some(_) => Some(Self::Fill),
+        let Some(first_put) = puts.first() else {
+            return Some(if core.is_installing() { Self::Clear } else { Self::Litter });
+        };
+
+        // The last batch of the cleanup after an interrupted snapshot install writes a new member's initial
+        // state, without the cluster and member IDs.
+        if core.position().index == 0
+            && puts.contains(&TRUNCATED_POSITION_KEY)
+            && !puts.contains(&IDENTITY_KEY)
+        {
+            return Some(Self::Litter);
         }
+
+        if !core.is_installing() {
+            return None;
+        }
+        Some(if first_put.starts_with(RAFT_PREFIX) { Self::Mark } else { Self::Fill })
     }
 }
 
@@ -63,7 +73,10 @@ impl Simulation {
         }
         self.log(|| format!("member {id} is interrupted at {step:?} of a snapshot"));
         *self.report.interrupted.entry(step).or_default() += 1;
-        self.report.interrupted_joins += usize::from(id > self.settings.members);
+        let joined_later = id > self.settings.members;
+        if joined_later {
+            self.report.interrupted_joins += 1;
+        }
         true
     }
 }

@@ -38,14 +38,38 @@ struct StoreStateSummary {
     leases: u64,
 }
 
+/// A log entry that some member has appended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct AppendedEntry {
+    /// The term of the entry before it. Comparing this extends log matching to all earlier entries, by induction.
+    previous_term: u64,
+    digest: u64,
+}
+
+/// A log entry that some member has committed.
+#[derive(Debug)]
+struct CommittedEntry {
+    term: u64,
+    digest: u64,
+    /// A term by which the entry was committed.
+    committed_by_term: u64,
+}
+
+impl CommittedEntry {
+    fn matches(&self, entry: &Entry) -> bool {
+        self.term == entry.term && self.digest == digest(entry)
+    }
+}
+
 /// The observations of all members, against which Raft's invariants are checked.
 #[derive(Debug, Default)]
 pub(super) struct RaftInvariantChecker {
+    /// The ID of each term's leader.
     leaders: BTreeMap<u64, u64>,
-    /// The previous entry's term and the entry's hash, by log index and term.
-    entries: BTreeMap<(u64, u64), (u64, u64)>,
-    /// The committed entries by log index: the entry's term, its hash, and a term by which it was committed.
-    committed: BTreeMap<u64, (u64, u64, u64)>,
+    /// The appended entries, by log index and term.
+    entries: BTreeMap<(u64, u64), AppendedEntry>,
+    /// The committed entries, by log index.
+    committed: BTreeMap<u64, CommittedEntry>,
     /// The hash of each revision's events.
     revisions: BTreeMap<Revision, u64>,
     /// The state summary after applying each log index.
@@ -166,19 +190,18 @@ impl RaftInvariantChecker {
             return Ok(());
         }
         let (before, entries) = core.log();
-        let mut prev = before.term;
+        let mut previous_term = before.term;
         for entry in entries {
-            let actual = (prev, digest(entry));
-            prev = entry.term;
             if appended.contains(&entry.index) {
-                let recorded = *self.entries.entry((entry.index, entry.term)).or_insert(actual);
-                if recorded != actual {
-                    let index = entry.index;
-                    let term = entry.term;
-                    return Invariant::LogMatching
-                        .broken(format!("member {id}: another entry {index} of term {term}"));
+                let actual = AppendedEntry { previous_term, digest: digest(entry) };
+                let recorded = self.entries.entry((entry.index, entry.term)).or_insert(actual);
+                if *recorded != actual {
+                    let message =
+                        format!("member {id}: another entry {} of term {}", entry.index, entry.term);
+                    return Invariant::LogMatching.broken(message);
                 }
             }
+            previous_term = entry.term;
         }
         Ok(())
     }
@@ -196,13 +219,14 @@ impl RaftInvariantChecker {
         }
         let (_, entries) = core.log();
         for entry in entries.filter(|entry| entry.index > observed.committed && entry.index <= committed) {
-            let term = entry.term;
-            let hash = digest(entry);
-            let recorded = *self.committed.entry(entry.index).or_insert((term, hash, core.hard_state().term));
-            if (recorded.0, recorded.1) != (term, hash) {
-                let index = entry.index;
-                return Invariant::CommittedStays
-                    .broken(format!("member {id}: entry {index} was committed as another"));
+            let recorded = self.committed.entry(entry.index).or_insert_with(|| CommittedEntry {
+                term: entry.term,
+                digest: digest(entry),
+                committed_by_term: core.hard_state().term,
+            });
+            if !recorded.matches(entry) {
+                let message = format!("member {id}: entry {} was committed as another", entry.index);
+                return Invariant::CommittedStays.broken(message);
             }
         }
         observed.committed = committed;
@@ -220,13 +244,16 @@ impl RaftInvariantChecker {
             }
             None => self.leaders.insert(term, id),
         };
+
+        // The entries that the new leader has truncated from its log cannot be compared.
         let (before, entries) = core.log();
         let log: BTreeMap<u64, &Entry> = entries.map(|entry| (entry.index, entry)).collect();
-        for (index, (term_of, hash, committed_in)) in self.committed.range(before.index + 1..) {
+        for (index, committed) in self.committed.range(before.index + 1..) {
             // A leader of an earlier term need not have entries committed in a later term.
-            let has = *committed_in >= term
-                || log.get(index).is_some_and(|entry| (entry.term, digest(entry)) == (*term_of, *hash));
-            if !has {
+            if committed.committed_by_term >= term {
+                continue;
+            }
+            if log.get(index).is_none_or(|entry| !committed.matches(entry)) {
                 let message = format!("member {id} leads term {term} without committed entry {index}");
                 return Invariant::OneLeader.broken(message);
             }
@@ -241,18 +268,20 @@ impl RaftInvariantChecker {
         state: &MvccState,
         observed: &mut ObservedMemberProgress,
     ) -> InvariantResult {
-        for revision in observed.visible.max(state.compacted()) + 1..=state.visible() {
+        let first_unchecked = observed.visible.max(state.compacted()) + 1;
+        for revision in first_unchecked..=state.visible() {
             let Some(events) = state.events(revision) else { continue };
-            let hash = hash(|h| events.iter().for_each(|event| hash_event(event, h)));
+            let hash = hash_events(&events);
             match self.revisions.get(&revision) {
                 Some(recorded) if *recorded == hash => {}
                 Some(_) => {
                     return Invariant::OneHistory
                         .broken(format!("member {id}: revision {revision} is another elsewhere"));
                 }
+                // The first member to reach a revision defines it for the global history.
                 None => {
                     self.revisions.insert(revision, hash);
-                    events.iter().for_each(|event| self.record(event));
+                    self.record_versions(&events);
                 }
             }
         }
@@ -260,22 +289,33 @@ impl RaftInvariantChecker {
         Ok(())
     }
 
-    fn record(&mut self, event: &Event) {
-        let value = (event.kind == EventKind::Put).then(|| event.kv.value.clone());
-        self.versions.entry(event.kv.key.clone()).or_default().insert(event.kv.mod_revision, value);
+    fn record_versions(&mut self, events: &[Event]) {
+        for event in events {
+            let value = match event.kind {
+                EventKind::Put => Some(event.kv.value.clone()),
+                EventKind::Delete => None,
+            };
+            self.versions.entry(event.kv.key.clone()).or_default().insert(event.kv.mod_revision, value);
+        }
     }
 }
 
+/// Returns the hash of a log entry's payload.
 fn digest(entry: &Entry) -> u64 {
-    hash(|h| (entry.data.as_ref(), entry.context.as_ref()).hash(h))
+    hash(|hasher| (entry.data.as_ref(), entry.context.as_ref()).hash(hasher))
 }
 
-fn hash_event(event: &Event, h: &mut DefaultHasher) {
-    let kv = &event.kv;
-    (&kv.key, &kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease).hash(h);
-    (event.kind == EventKind::Put).hash(h);
+/// Returns the hash of a revision's events, without their previous values.
+fn hash_events(events: &[Event]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for Event { kind, kv, .. } in events {
+        (&kv.key, &kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease).hash(&mut hasher);
+        (*kind == EventKind::Put).hash(&mut hasher);
+    }
+    hasher.finish()
 }
 
+/// Returns the hash of the values that `write` feeds to the hasher.
 pub(super) fn hash(write: impl FnOnce(&mut DefaultHasher)) -> u64 {
     let mut hasher = DefaultHasher::new();
     write(&mut hasher);

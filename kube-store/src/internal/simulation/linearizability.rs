@@ -26,13 +26,30 @@ pub(super) enum KeyOperationOutcome {
     Absent,
 }
 
+impl KeyOperationOutcome {
+    /// Returns whether the operation changed the key, and so took a revision.
+    pub(super) fn is_write(&self) -> bool {
+        matches!(self, Self::Wrote(..) | Self::Swapped(..) | Self::Deleted(_))
+    }
+}
+
+/// The end time of an operation that got no response.
+const NO_RESPONSE: u64 = u64::MAX;
+
 /// An operation with its start and end time.
 #[derive(Debug, Clone)]
 pub(super) struct TimedKeyOperation {
     pub(super) start: u64,
-    /// The response time, or `u64::MAX` if there was no response.
+    /// The response time, or [`NO_RESPONSE`].
     pub(super) end: u64,
     pub(super) effect: KeyOperationOutcome,
+}
+
+impl TimedKeyOperation {
+    /// Creates an operation that got no response, and so may take effect at any time after its start.
+    pub(super) fn unanswered(start: u64, effect: KeyOperationOutcome) -> Self {
+        Self { start, end: NO_RESPONSE, effect }
+    }
 }
 
 /// The model of one key: the revision of its last put or delete, and its value if it exists.
@@ -50,55 +67,76 @@ impl KeyModelState {
 
     /// Returns the state after `effect`, or `None` if it is impossible in this state. Revisions must increase.
     fn after(&self, effect: &KeyOperationOutcome) -> Option<Self> {
-        let change = |changed: Revision, value: Option<&Bytes>| {
-            (changed > self.changed).then(|| Self { changed, value: value.cloned() })
-        };
-        let stay = |fits: bool| fits.then(|| self.clone());
+        if !self.allows(effect) {
+            return None;
+        }
+        Some(match effect {
+            KeyOperationOutcome::Wrote(revision, value)
+            | KeyOperationOutcome::Swapped(_, revision, value) => {
+                Self { changed: *revision, value: Some(value.clone()) }
+            }
+            KeyOperationOutcome::Deleted(revision) => Self { changed: *revision, value: None },
+            KeyOperationOutcome::Read(_)
+            | KeyOperationOutcome::SwapFailed(_)
+            | KeyOperationOutcome::Absent => self.clone(),
+        })
+    }
+
+    fn allows(&self, effect: &KeyOperationOutcome) -> bool {
         match effect {
             KeyOperationOutcome::Read(Some((revision, value))) => {
-                stay(self.changed == *revision && self.value.as_ref() == Some(value))
+                self.changed == *revision && self.value.as_ref() == Some(value)
             }
-            KeyOperationOutcome::Read(None) | KeyOperationOutcome::Absent => stay(self.value.is_none()),
-            KeyOperationOutcome::SwapFailed(expected) => stay(*expected != self.mod_revision()),
-            KeyOperationOutcome::Wrote(revision, value) => change(*revision, Some(value)),
-            KeyOperationOutcome::Swapped(old, revision, value) if *old == self.mod_revision() => {
-                change(*revision, Some(value))
+            KeyOperationOutcome::Read(None) | KeyOperationOutcome::Absent => self.value.is_none(),
+            KeyOperationOutcome::SwapFailed(expected) => *expected != self.mod_revision(),
+            KeyOperationOutcome::Wrote(revision, _) => *revision > self.changed,
+            KeyOperationOutcome::Swapped(expected, revision, _) => {
+                *expected == self.mod_revision() && *revision > self.changed
             }
-            KeyOperationOutcome::Swapped(..) => None,
-            KeyOperationOutcome::Deleted(revision) => {
-                self.value.as_ref().and_then(|_| change(*revision, None))
-            }
+            KeyOperationOutcome::Deleted(revision) => self.value.is_some() && *revision > self.changed,
         }
     }
+}
+
+/// A node of the search: the operations that are linearized so far, and the state that they lead to.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+struct SearchNode {
+    /// Whether each operation, by index, is linearized.
+    done: Vec<bool>,
+    state: KeyModelState,
 }
 
 /// Returns whether some sequential order of the operations explains all their results and respects their
 /// real-time order.
 pub(super) fn is_linearizable(calls: &[TimedKeyOperation]) -> bool {
     let mut visited = HashSet::new();
-    let mut stack = vec![(vec![false; calls.len()], KeyModelState::default())];
-    while let Some((done, state)) = stack.pop() {
-        let remaining = || calls.iter().enumerate().filter(|(at, _)| done.get(*at) == Some(&false));
-        let first_end = remaining().map(|(_, call)| call.end).min().unwrap_or(u64::MAX);
-        if first_end == u64::MAX {
+    let mut stack = vec![SearchNode { done: vec![false; calls.len()], state: KeyModelState::default() }];
+    while let Some(node) = stack.pop() {
+        let remaining = calls.iter().enumerate().filter(|(index, _)| !node.done[*index]);
+
+        // An operation without a response need not have taken effect, so the search may end without it.
+        let first_end = remaining.clone().map(|(_, call)| call.end).min().unwrap_or(NO_RESPONSE);
+        if first_end == NO_RESPONSE {
             return true;
         }
-        let mut next: Vec<(usize, KeyModelState)> = remaining()
+
+        // An operation cannot come next if another remaining one ended before it started.
+        let mut candidates: Vec<(usize, KeyModelState)> = remaining
             .filter(|(_, call)| call.start <= first_end)
-            .filter_map(|(at, call)| state.after(&call.effect).map(|after| (at, after)))
+            .filter_map(|(index, call)| Some((index, node.state.after(&call.effect)?)))
             .collect();
+
         // An operation that may come next and leaves the key unchanged can be linearized immediately, without
         // branching the search.
-        if let Some(no_op) = next.iter().position(|(_, after)| *after == state) {
-            next = vec![next.swap_remove(no_op)];
+        if let Some(no_op) = candidates.iter().position(|(_, state)| *state == node.state) {
+            candidates = vec![candidates.swap_remove(no_op)];
         }
-        for (at, after) in next {
-            let mut done = done.clone();
-            if let Some(flag) = done.get_mut(at) {
-                *flag = true;
-            }
-            if visited.insert((done.clone(), after.clone())) {
-                stack.push((done, after));
+
+        for (index, state) in candidates {
+            let mut next = SearchNode { done: node.done.clone(), state };
+            next.done[index] = true;
+            if visited.insert(next.clone()) {
+                stack.push(next);
             }
         }
     }

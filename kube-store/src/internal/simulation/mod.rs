@@ -139,18 +139,18 @@ pub struct Violation {
 /// # Errors
 /// Returns the first invariant violation.
 pub fn run(seed: u64, settings: &Settings) -> Result<Report, Violation> {
-    let mut world = event_loop::Simulation::new(seed, settings);
-    let run = || world.run();
+    let mut simulation = event_loop::Simulation::new(seed, settings);
+
     // A panic in a member, such as a failed assertion, also counts as a violation.
-    let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(run));
+    let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| simulation.run()));
     let broken = match outcome {
-        Ok(Ok(())) => return Ok(world.report()),
+        Ok(Ok(())) => return Ok(simulation.report()),
         Ok(Err(violation)) => violation,
         Err(panic) => {
             Invariant::Runs.violation(format!("a member panicked: {}", panic_message(panic.as_ref())))
         }
     };
-    Err(Violation { broken, trace: world.trace() })
+    Err(Violation { broken, trace: simulation.trace() })
 }
 
 fn panic_message(panic: &(dyn std::any::Any + Send)) -> &str {

@@ -25,6 +25,8 @@ const MAX_WATCHES: usize = 12;
 const MAX_FUTURE_REVISIONS: i64 = 10;
 /// The ID of a lease that some keys are attached to and that does not expire during the test.
 const LEASE_ID: i64 = 7;
+/// A slow watcher reads a response in one of this many steps.
+const SLOW_READ_ONE_IN: u8 = 6;
 
 /// The environment of the randomized model-based test (`exercise`). It supplies the handles to the store and
 /// may inject faults.
@@ -150,7 +152,22 @@ fn unexpected_error(error: Error) -> super::InvariantViolation {
     Invariant::Runs.violation(error.to_string())
 }
 
+/// Returns the request that produces a put event.
+fn put_request(event: &Event) -> PutRequest {
+    PutRequest::new(event.kv.key.clone(), event.kv.value.clone()).with_lease(event.kv.lease)
+}
+
+/// Returns the event for the deletion of `kv` at `revision`.
+fn delete_event(kv: &KeyValue, revision: Revision) -> Event {
+    Event {
+        kind: EventKind::Delete,
+        kv: KeyValue { key: kv.key.clone(), mod_revision: revision, ..KeyValue::default() },
+        prev: Some(kv.clone()),
+    }
+}
+
 impl ModelTest {
+    /// Returns a random one of the available handles.
     fn store(&mut self) -> Arc<dyn Store> {
         let at = self.rng.usize(..self.stores.len().max(1));
         self.stores.get(at).cloned().unwrap_or_else(|| Arc::new(crate::MemoryStore::new()))
@@ -206,23 +223,22 @@ impl ModelTest {
     /// Returns the events that deleting `range` would produce.
     fn delete_events(&self, range: &KeyRange) -> Vec<Event> {
         let matching = self.model.values().filter(|kv| range.contains(&kv.key));
-        let delete_event = |kv: &KeyValue| Event {
-            kind: EventKind::Delete,
-            kv: KeyValue { key: kv.key.clone(), mod_revision: self.revision + 1, ..KeyValue::default() },
-            prev: Some(kv.clone()),
-        };
-        matching.map(delete_event).collect()
+        matching.map(|kv| delete_event(kv, self.revision + 1)).collect()
     }
 
     async fn write(&mut self) -> InvariantResult {
+        let (txn, events) = self.random_txn();
+        let response = self.store().txn(txn).await.map_err(unexpected_error)?;
+        self.record_write(response.revision, events)
+    }
+
+    /// Returns a random transaction, and the events that the model predicts for it.
+    fn random_txn(&mut self) -> (TxnRequest, Vec<Event>) {
         let key = self.key();
-        let put_of = |event: &Event| {
-            PutRequest::new(event.kv.key.clone(), event.kv.value.clone()).with_lease(event.kv.lease)
-        };
-        let (txn, events) = match self.rng.u8(..10) {
+        match self.rng.u8(..10) {
             0..5 => {
                 let event = self.put_event(key);
-                (TxnRequest::of([put_of(&event).into()]), vec![event])
+                (TxnRequest::of([put_request(&event).into()]), vec![event])
             }
             5..7 => {
                 let range = KeyRange::Key(key.clone());
@@ -233,31 +249,33 @@ impl ModelTest {
                 (TxnRequest::of([DeleteRequest::prefix("/even/").into()]), self.delete_events(&range))
             }
             8 => {
-                let expected_revision = if self.rng.bool() {
-                    self.revision
-                } else {
-                    self.model.get(&key).map_or(0, |kv| kv.mod_revision)
-                };
-                let holds = self.model.get(&key).map_or(0, |kv| kv.mod_revision) == expected_revision;
+                // Comparing with the store's revision fails, unless the key was the last one written.
+                let mod_revision = self.model.get(&key).map_or(0, |kv| kv.mod_revision);
+                let compared = if self.rng.bool() { self.revision } else { mod_revision };
+
                 let event = self.put_event(key.clone());
-                let txn = TxnRequest::of([put_of(&event).into()])
-                    .when(Compare::mod_revision_eq(key, expected_revision));
-                (txn, if holds { vec![event] } else { Vec::new() })
+                let txn = TxnRequest::of([put_request(&event).into()])
+                    .when(Compare::mod_revision_eq(key, compared));
+                let events = if compared == mod_revision { vec![event] } else { Vec::new() };
+                (txn, events)
             }
             _ => {
+                // A transaction must not change a key twice.
                 let mut keys: Vec<Bytes> = (0..3).map(|_| self.key()).collect();
                 keys.sort_unstable();
                 keys.dedup();
+
                 let events: Vec<Event> = keys.into_iter().map(|key| self.put_event(key)).collect();
-                (TxnRequest::of(events.iter().map(|event| put_of(event).into())), events)
+                let txn = TxnRequest::of(events.iter().map(|event| put_request(event).into()));
+                (txn, events)
             }
-        };
-        let response = self.store().txn(txn).await.map_err(unexpected_error)?;
-        self.record_write(response.revision, events)
+        }
     }
 
+    /// Checks the revision of a write's response, and applies the write's events to the model.
     fn record_write(&mut self, revision: Revision, events: Vec<Event>) -> InvariantResult {
-        let expected = self.revision + i64::from(!events.is_empty());
+        // A write that changes nothing takes no revision.
+        let expected = if events.is_empty() { self.revision } else { self.revision + 1 };
         if revision != expected {
             return Invariant::Revisions
                 .broken(format!("a write was answered with {revision}, expected {expected}"));
@@ -346,40 +364,47 @@ impl ModelTest {
     fn check_watch(&mut self, recorded: &RecordedWatch) -> InvariantResult {
         self.report.watches += 1;
         self.report.told += recorded.told.len();
-        self.report.cut +=
-            usize::from(matches!(recorded.told.last(), Some(RecordedWatchResponse::Compacted(_))));
+        if let Some(RecordedWatchResponse::Compacted(_)) = recorded.told.last() {
+            self.report.cut += 1;
+        }
         recorded.check(&self.history)
     }
 
     /// Polls every open watch, and checks those that have ended.
     fn poll_watches(&mut self) -> InvariantResult {
+        // Going backwards keeps `swap_remove` from moving a watch that has not been polled yet.
         let mut ended = Vec::new();
-        for at in (0..self.watches.len()).rev() {
-            let is_slow = self.watches.get(at).is_some_and(|watch| watch.is_slow);
-            let limit = match is_slow {
-                true => usize::from(self.rng.u8(..6) == 0),
-                false => usize::MAX,
-            };
-            if let Some(watch) = self.watches.get_mut(at)
-                && !watch.read_available(limit)?
-            {
-                ended.push(self.watches.swap_remove(at));
+        for index in (0..self.watches.len()).rev() {
+            let watch = &mut self.watches[index];
+            if watch.is_slow && self.rng.u8(..SLOW_READ_ONE_IN) != 0 {
+                continue;
+            }
+
+            let limit = if watch.is_slow { 1 } else { usize::MAX };
+            let is_open = watch.read_available(limit)?;
+            if !is_open {
+                ended.push(self.watches.swap_remove(index));
             }
         }
-        ended.iter().try_for_each(|watch| self.check_watch(&watch.recorded))
+
+        for watch in &ended {
+            self.check_watch(&watch.recorded)?;
+        }
+        Ok(())
     }
 
     /// Drains all open watches up to the final revision and checks them.
     async fn finish(mut self, env: &mut impl ModelTestEnvironment) -> InvariantResult<ModelTestReport> {
         self.stores = env.step().await;
-        let last = self.watches.iter().map(|watch| watch.recorded.start()).max().unwrap_or(0);
-        while self.revision <= last {
+
+        // A watch from a future revision reports nothing until the store gets there.
+        let latest_start = self.watches.iter().map(|watch| watch.recorded.start()).max().unwrap_or(0);
+        while self.revision <= latest_start {
             let event = self.put_event("/odd/1".into());
-            let put =
-                PutRequest::new(event.kv.key.clone(), event.kv.value.clone()).with_lease(event.kv.lease);
-            let revision = self.store().put_with(put).await.map_err(unexpected_error)?.revision;
-            self.record_write(revision, vec![event])?;
+            let response = self.store().put_with(put_request(&event)).await.map_err(unexpected_error)?;
+            self.record_write(response.revision, vec![event])?;
         }
+
         for mut watch in std::mem::take(&mut self.watches) {
             watch.stream.progress().request();
             while watch.read_available(usize::MAX)? && !watch.recorded.is_done(self.revision) {

@@ -68,97 +68,92 @@ pub enum InjectedBug {
     Store(StoreFault),
 }
 
-const fn group(
-    name: &'static str,
-    etcd: u32,
-    members: u64,
-    mutation: Mutation,
-    seen_by: &'static [Invariant],
-) -> Scenario {
-    let etcd = if etcd == 0 { None } else { Some(etcd) };
-    Scenario { name, etcd, members, planted: InjectedBug::Group(mutation), seen_by }
+/// Returns a scenario that injects a bug into a Raft group of three members.
+const fn group(name: &'static str, mutation: Mutation, seen_by: &'static [Invariant]) -> Scenario {
+    Scenario { name, etcd: None, members: 3, planted: InjectedBug::Group(mutation), seen_by }
 }
 
-const fn store(name: &'static str, etcd: u32, fault: StoreFault, seen_by: &'static [Invariant]) -> Scenario {
-    let etcd = if etcd == 0 { None } else { Some(etcd) };
-    Scenario { name, etcd, members: 1, planted: InjectedBug::Store(fault), seen_by }
+/// Returns a scenario that injects a bug between a store and its clients.
+const fn store(name: &'static str, fault: StoreFault, seen_by: &'static [Invariant]) -> Scenario {
+    Scenario { name, etcd: None, members: 1, planted: InjectedBug::Store(fault), seen_by }
 }
 
 impl Scenario {
     /// All scenarios.
     pub const ALL: &[Self] = &[
-        group(
-            "crash under load",
-            13766,
-            3,
-            Mutation::MarkerBeforeData,
-            &[Invariant::Starts, Invariant::OneState],
-        ),
-        group("a lone member loses a write", 14370, 1, Mutation::AckBeforeSync, DATA_LOSS_RULES),
+        group("crash under load", Mutation::MarkerBeforeData, &[Invariant::Starts, Invariant::OneState])
+            .etcd_issue(13766),
+        group("a lone member loses a write", Mutation::AckBeforeSync, DATA_LOSS_RULES)
+            .with_members(1)
+            .etcd_issue(14370),
         group(
             "crash during defragmentation",
-            14685,
-            3,
             Mutation::DataBeforeMarker,
             &[Invariant::Starts, Invariant::OneState],
-        ),
-        store("progress out of step", 15220, StoreFault::ProgressAhead, &[Invariant::WatchProgress]),
-        store("back in time after a partition", 15271, StoreFault::BackInTime, &[Invariant::WatchOrder]),
-        store("twice in a transaction", 17247, StoreFault::Twice, &[Invariant::WatchTwice]),
-        store("starved watch", 17529, StoreFault::LoseWhenSlow, SKIPPED_EVENT_RULES),
+        )
+        .etcd_issue(14685),
+        store("progress out of step", StoreFault::ProgressAhead, &[Invariant::WatchProgress])
+            .etcd_issue(15220),
+        store("back in time after a partition", StoreFault::BackInTime, &[Invariant::WatchOrder])
+            .etcd_issue(15271),
+        store("twice in a transaction", StoreFault::Twice, &[Invariant::WatchTwice]).etcd_issue(17247),
+        store("starved watch", StoreFault::LoseWhenSlow, SKIPPED_EVENT_RULES).etcd_issue(17529),
         group(
             "crash during compaction",
-            17780,
-            1,
             Mutation::ForgetCompaction,
             &[Invariant::Starts, Invariant::OneState],
-        ),
-        store("compaction of a delete", 18089, StoreFault::ForgetDeletes, SKIPPED_EVENT_RULES),
+        )
+        .with_members(1)
+        .etcd_issue(17780),
+        store("compaction of a delete", StoreFault::ForgetDeletes, SKIPPED_EVENT_RULES).etcd_issue(18089),
         group(
             "transaction reads the compacted",
-            18667,
-            3,
             Mutation::SkipRange,
             &[Invariant::OneHistory, Invariant::OneState],
-        ),
-        store("compaction passes a watch", 19179, StoreFault::CompactDeletes, SKIPPED_EVENT_RULES),
-        store("watch of the future", 20221, StoreFault::PastForFuture, &[Invariant::WatchStart]),
-        store("progress before the future", 20221, StoreFault::ProgressOfNow, &[Invariant::WatchStart]),
-        group("votes before they are durable", 0, 3, Mutation::AckBeforePersist, DATA_LOSS_RULES),
-        group("a forgotten vote", 0, 3, Mutation::ForgetVote, DATA_LOSS_RULES),
+        )
+        .etcd_issue(18667),
+        store("compaction passes a watch", StoreFault::CompactDeletes, SKIPPED_EVENT_RULES).etcd_issue(19179),
+        store("watch of the future", StoreFault::PastForFuture, &[Invariant::WatchStart]).etcd_issue(20221),
+        store("progress before the future", StoreFault::ProgressOfNow, &[Invariant::WatchStart])
+            .etcd_issue(20221),
+        group("votes before they are durable", Mutation::AckBeforePersist, DATA_LOSS_RULES),
+        group("a forgotten vote", Mutation::ForgetVote, DATA_LOSS_RULES),
         group(
             "a stale read of a member",
-            0,
-            3,
             Mutation::StaleRead,
             &[Invariant::Linearizable, Invariant::Revisions],
         ),
-        group("uncommitted entries", 0, 3, Mutation::ApplyUncommitted, DATA_LOSS_RULES),
+        group("uncommitted entries", Mutation::ApplyUncommitted, DATA_LOSS_RULES),
         group(
             "a proposal taken twice",
-            0,
-            3,
             Mutation::TakeTwice,
             &[Invariant::Linearizable, Invariant::Revisions],
         ),
-        group("a failed sync ignored", 0, 3, Mutation::IgnoreFailedSync, DATA_LOSS_RULES),
+        group("a failed sync ignored", Mutation::IgnoreFailedSync, DATA_LOSS_RULES),
         group(
             "a lease that lasts too long",
-            0,
-            3,
             Mutation::LongLease,
             &[Invariant::LeadsAlone, Invariant::Linearizable],
         ),
-        group("a torn batch", 0, 3, Mutation::TornBatch, DATA_LOSS_RULES),
-        group("crash while a snapshot is put in place", 0, 3, Mutation::ForgetMark, PARTIAL_SNAPSHOT_RULES),
-        group("a snapshot in place too early", 0, 3, Mutation::EarlySwap, PARTIAL_SNAPSHOT_RULES),
-        group("the leader of a pair is removed", 0, 2, Mutation::LeaveAtOnce, &[Invariant::Agreement]),
-        store("a watch with a gap", 0, StoreFault::SkipEvent, SKIPPED_EVENT_RULES),
-        store("a stale read", 0, StoreFault::StaleRead, &[Invariant::Linearizable]),
-        store("a lost write", 0, StoreFault::LoseWrite, &[Invariant::Revisions, Invariant::Linearizable]),
-        store("a revision used again", 0, StoreFault::ReuseRevision, &[Invariant::Revisions]),
-        store("a wrong lease", 0, StoreFault::WrongLease, &[Invariant::Linearizable, Invariant::Reads]),
+        group("a torn batch", Mutation::TornBatch, DATA_LOSS_RULES),
+        group("crash while a snapshot is put in place", Mutation::ForgetMark, PARTIAL_SNAPSHOT_RULES),
+        group("a snapshot in place too early", Mutation::EarlySwap, PARTIAL_SNAPSHOT_RULES),
+        group("the leader of a pair is removed", Mutation::LeaveAtOnce, &[Invariant::Agreement])
+            .with_members(2),
+        store("a watch with a gap", StoreFault::SkipEvent, SKIPPED_EVENT_RULES),
+        store("a stale read", StoreFault::StaleRead, &[Invariant::Linearizable]),
+        store("a lost write", StoreFault::LoseWrite, &[Invariant::Revisions, Invariant::Linearizable]),
+        store("a revision used again", StoreFault::ReuseRevision, &[Invariant::Revisions]),
+        store("a wrong lease", StoreFault::WrongLease, &[Invariant::Linearizable, Invariant::Reads]),
     ];
+
+    const fn etcd_issue(self, number: u32) -> Self {
+        Self { etcd: Some(number), ..self }
+    }
+
+    const fn with_members(self, members: u64) -> Self {
+        Self { members, ..self }
+    }
 
     /// Runs `seed` with the bug injected.
     ///

@@ -52,7 +52,10 @@ impl History {
     pub fn at(&self, key: &[u8], revision: Revision) -> Option<&KeyValue> {
         let mut events = self.0.range(..=revision).rev().flat_map(|(_, events)| events);
         let event = events.find(|event| event.kv.key == key)?;
-        (event.kind == EventKind::Put).then_some(&event.kv)
+        match event.kind {
+            EventKind::Put => Some(&event.kv),
+            EventKind::Delete => None,
+        }
     }
 
     /// Returns the events of a revision that a watch with this request must deliver.
@@ -61,9 +64,9 @@ impl History {
         request: &'a WatchRequest,
         revision: Revision,
     ) -> impl Iterator<Item = &'a Event> {
-        let is_match =
-            |event: &&Event| request.filter.admits(event.kind) && request.range.contains(&event.kv.key);
-        self.events(revision).iter().filter(is_match)
+        self.events(revision)
+            .iter()
+            .filter(|event| request.filter.admits(event.kind) && request.range.contains(&event.kv.key))
     }
 
     /// Returns the first revision in `range` with an event that the watch must deliver.
@@ -72,13 +75,14 @@ impl History {
         request: &WatchRequest,
         range: RangeInclusive<Revision>,
     ) -> Option<Revision> {
+        // `BTreeMap::range` panics if the start is greater than the end.
         if range.is_empty() {
             return None;
         }
         self.0
             .range(range)
             .map(|(revision, _)| *revision)
-            .find(|r| self.matching_events(request, *r).next().is_some())
+            .find(|revision| self.matching_events(request, *revision).next().is_some())
     }
 }
 
@@ -156,31 +160,39 @@ impl RecordedWatch {
         self.check_content(history, revision, events)
     }
 
+    /// Checks the events of one revision. Duplicates and gaps come first, because they have their own invariants.
     fn check_content(&self, history: &History, revision: Revision, events: &[Event]) -> InvariantResult {
-        let expected: Vec<&Event> = history.matching_events(&self.request, revision).collect();
-        for (at, event) in events.iter().enumerate() {
-            if events.iter().take(at).any(|other| other.kv.key == event.kv.key) {
+        for (index, event) in events.iter().enumerate() {
+            if events[..index].iter().any(|earlier| earlier.kv.key == event.kv.key) {
                 let key = event.kv.key.escape_ascii();
                 return Invariant::WatchTwice.broken(format!("told {key} twice at {revision}"));
             }
         }
-        if let Some(missed) = expected.iter().find(|w| events.iter().all(|event| event.kv.key != w.kv.key)) {
-            let key = missed.kv.key.escape_ascii();
-            return Invariant::WatchGap.broken(format!("not told {key} of {revision}"));
+
+        let expected: Vec<&Event> = history.matching_events(&self.request, revision).collect();
+        for event in &expected {
+            if events.iter().all(|received| received.kv.key != event.kv.key) {
+                let key = event.kv.key.escape_ascii();
+                return Invariant::WatchGap.broken(format!("not told {key} of {revision}"));
+            }
         }
-        let is_same = |(received, expected): (&Event, &&Event)| {
-            let same_prev = match (&received.prev, self.request.prev_kv) {
-                // Accept an event without its previous value, which may have been compacted.
-                (None, _) => true,
-                (prev, true) => *prev == expected.prev,
-                (Some(_), false) => false,
-            };
-            received.kind == expected.kind && received.kv == expected.kv && same_prev
-        };
-        if events.len() != expected.len() || !events.iter().zip(&expected).all(is_same) {
+
+        let is_correct = events.len() == expected.len()
+            && events
+                .iter()
+                .zip(&expected)
+                .all(|(received, expected)| self.is_same_event(received, expected));
+        if !is_correct {
             return Invariant::WatchContent.broken(format!("told {events:?}, and {expected:?} happened"));
         }
         Ok(())
+    }
+
+    fn is_same_event(&self, received: &Event, expected: &Event) -> bool {
+        // Accept an event without its previous value, which may have been compacted.
+        let is_prev_valid =
+            received.prev.is_none() || (self.request.prev_kv && received.prev == expected.prev);
+        received.kind == expected.kind && received.kv == expected.kv && is_prev_valid
     }
 
     fn check_progress(

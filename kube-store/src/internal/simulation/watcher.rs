@@ -20,6 +20,7 @@ pub(super) struct SimWatcher {
 
 impl SimWatcher {
     pub(super) fn new(member: u64) -> Self {
+        // An empty store is at revision 1, so the first event has revision 2.
         Self { member, next: 2, state: Some(BTreeMap::new()) }
     }
 
@@ -51,26 +52,30 @@ impl SimWatcher {
     }
 
     fn check_event(&mut self, revision: Revision, event: &Event) -> InvariantResult {
-        let member = self.member;
-        let wrong = |what: &str| {
-            Invariant::WatchContent
-                .broken(format!("member {member}: revision {revision} in a watch has {what}"))
-        };
         if event.kv.mod_revision != revision {
-            return wrong("an event of another");
+            return self.wrong_content(revision, "an event of another");
         }
+
         let Some(cached) = &mut self.state else { return Ok(()) };
         if cached.get(&event.kv.key) != event.prev.as_ref() {
-            return wrong("another previous value");
+            return self.wrong_content(revision, "another previous value");
         }
-        let is_create = event.kind == EventKind::Put && event.kv.create_revision == revision;
-        if is_create != (event.kind == EventKind::Put && event.prev.is_none()) {
-            return wrong("a wrong idea of what it creates");
+
+        // A put creates its key exactly if there is no previous value.
+        let is_create = event.kv.create_revision == revision;
+        if event.kind == EventKind::Put && is_create != event.prev.is_none() {
+            return self.wrong_content(revision, "a wrong idea of what it creates");
         }
+
         match event.kind {
             EventKind::Put => cached.insert(event.kv.key.clone(), event.kv.clone()),
             EventKind::Delete => cached.remove(&event.kv.key),
         };
         Ok(())
+    }
+
+    fn wrong_content(&self, revision: Revision, what: &str) -> InvariantResult {
+        let message = format!("member {}: revision {revision} in a watch has {what}", self.member);
+        Invariant::WatchContent.broken(message)
     }
 }
