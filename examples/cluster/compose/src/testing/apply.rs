@@ -40,38 +40,30 @@ impl TestCluster {
     }
 
     pub(super) async fn apply_json(&self, object: &Value) -> Result<()> {
-        let text =
-            |pointer: &str| object.pointer(pointer).and_then(Value::as_str).filter(|text| !text.is_empty());
-        let required = |pointer: &str| {
-            let missing = || {
-                Error::Invalid(format!(
-                    "error validating manifest: {} not set",
-                    pointer[1..].replace('/', ".")
-                ))
-            };
-            text(pointer).ok_or_else(missing)
-        };
-        let version = required("/apiVersion")?;
-        let kind = required("/kind")?;
-        let name = required("/metadata/name")?;
-        let unknown = || {
+        let metadata = &object["metadata"];
+        let version = required(&object["apiVersion"], "apiVersion")?;
+        let kind = required(&object["kind"], "kind")?;
+        let name = required(&metadata["name"], "metadata.name")?;
+        let namespace = non_empty(&metadata["namespace"]).unwrap_or("default");
+
+        let resource = self.find_resource(version, kind)?;
+        let api = self.dynamic_api(&resource, namespace);
+        let params = PatchParams::apply("kube-cluster").force().validation_strict();
+        api.patch(name, &params, &Patch::Apply(object)).await?;
+        Ok(())
+    }
+
+    fn find_resource(&self, version: &str, kind: &str) -> Result<ApiResource> {
+        let kinds = self.api().kinds();
+        let Some(kind_info) = kinds.of_object(version, kind) else {
             let hint = later_version_hint(self.api(), |kinds| kinds.of_object(version, kind).is_some());
             let hint = hint.as_deref().unwrap_or("ensure CRDs are installed first");
-            Error::Invalid(format!("no matches for kind {kind:?} in version {version:?}: {hint}"))
+            let message = format!("no matches for kind {kind:?} in version {version:?}: {hint}");
+            return Err(Error::Invalid(message));
         };
-        let kind_info = self.api().kinds().of_object(version, kind).cloned().ok_or_else(unknown)?;
-        let resource = ApiResource::from_gvk_with_plural(
-            &GroupVersionKind::gvk(&kind_info.group, &kind_info.version, kind),
-            &kind_info.plural,
-        );
-        let api = self.dynamic_api(&resource, text("/metadata/namespace").unwrap_or("default"));
-        api.patch(
-            name,
-            &PatchParams::apply("kube-cluster").force().validation_strict(),
-            &Patch::Apply(object),
-        )
-        .await?;
-        Ok(())
+
+        let gvk = GroupVersionKind::gvk(&kind_info.group, &kind_info.version, kind);
+        Ok(ApiResource::from_gvk_with_plural(&gvk, &kind_info.plural))
     }
 
     /// Returns an admin `Api` for `resource`, scoped to `namespace` if the resource is namespaced.
@@ -109,11 +101,27 @@ pub(super) fn read_manifests(root: &Path) -> Result<Vec<(PathBuf, Value)>> {
 fn parse(manifests: &str, aliases: &mut AliasBudget) -> Result<Vec<Value>> {
     let documents = yaml::documents_within::<Value>(manifests, aliases)
         .map_err(|error| Error::Invalid(format!("error parsing manifest: {error}")))?;
-    let objects = documents.into_iter().flat_map(|mut document| {
-        let items = (document["kind"] == "List").then(|| document["items"].take());
-        if let Some(Value::Array(items)) = items { items } else { vec![document] }
-    });
-    Ok(objects.collect())
+
+    let mut objects = Vec::new();
+    for mut document in documents {
+        if document["kind"] == "List"
+            && let Value::Array(items) = document["items"].take()
+        {
+            objects.extend(items);
+        } else {
+            objects.push(document);
+        }
+    }
+    Ok(objects)
+}
+
+/// Returns the string in a manifest's field, or an error that names its `path`.
+fn required<'a>(field: &'a Value, path: &str) -> Result<&'a str> {
+    non_empty(field).ok_or_else(|| Error::Invalid(format!("error validating manifest: {path} not set")))
+}
+
+fn non_empty(field: &Value) -> Option<&str> {
+    field.as_str().filter(|text| !text.is_empty())
 }
 
 /// Returns the manifests below `dir`, sorted. Links to directories are not followed, because they may form a loop.

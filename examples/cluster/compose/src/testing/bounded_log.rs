@@ -18,9 +18,15 @@ impl<T: Clone> BoundedLog<T> {
 
     /// Appends an entry. Returns `false`, and frees all entries, if the log is full.
     pub(super) fn push(&self, entry: T) -> bool {
-        let mut entries = self.entries.lock();
-        entries.take_if(|entries| entries.len() >= self.limit);
-        entries.as_mut().map(|entries| entries.push(entry)).is_some()
+        let mut log = self.entries.lock();
+        let Some(entries) = log.as_mut() else { return false };
+        if entries.len() >= self.limit {
+            *log = None;
+            return false;
+        }
+
+        entries.push(entry);
+        true
     }
 
     pub(super) fn entries(&self) -> Result<Vec<T>> {

@@ -31,6 +31,10 @@ const FIXED_KEY: &str = include_str!("service_account_key.pem");
 pub(super) const SEED_VARIABLE: &str = "KUBE_TEST_SEED";
 /// The time after which a start is considered hung.
 const START_TIMEOUT: Duration = Duration::from_secs(300);
+/// The default timeout of a wait in paused time.
+const PAUSED_WAIT_TIMEOUT: Duration = Duration::from_mins(15);
+/// The default timeout of a wait in real time.
+const REAL_WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Builds a [`TestCluster`]. The default has one node and all controllers, and serves the newest Kubernetes
 /// version.
@@ -191,39 +195,65 @@ impl TestBuilder {
     async fn start_all(self) -> Result<TestCluster> {
         let mut builder = self.cluster;
         let is_paused = Clock::is_paused();
-        let seed = builder.seed.map_or_else(|| parse_seed(std::env::var(SEED_VARIABLE)), Ok)?;
+        let seed = match builder.seed {
+            Some(seed) => seed,
+            None => parse_seed(std::env::var(SEED_VARIABLE))?,
+        };
+
         let has_default_node = self.numbered_nodes.is_none() && self.nodes.is_empty();
-        let numbered = (1..=self.numbered_nodes.unwrap_or(has_default_node.into())).map(numbered_name);
-        let mut nodes = Vec::from_iter(numbered.map(NodeConfig::new).chain(self.nodes));
-        builder.provisioned_nodes.extend(nodes.iter().map(|node| node.name.clone()));
+        let node_count = if has_default_node { 1 } else { self.numbered_nodes.unwrap_or(0) };
+        let mut node_configs: Vec<_> = (1..=node_count).map(numbered_name).map(NodeConfig::new).collect();
+        node_configs.extend(self.nodes);
+        builder.provisioned_nodes.extend(node_configs.iter().map(|node| node.name.clone()));
+
         let builder = builder.controller_config(|config| {
             if config.root_ca.is_empty() {
                 config.root_ca = PLACEHOLDER_ROOT_CA.to_owned();
             }
         });
-        let (builder, sequencer) = match is_paused {
-            true => (deterministic(builder, seed).await?, Sequencer::spawn()),
-            false => (with_default_key(builder, random_key), Sequencer::default()),
+        let builder = if is_paused {
+            deterministic(builder, seed).await?
+        } else {
+            with_default_key(builder, random_key)
         };
+
+        let sequencer = if is_paused { Sequencer::spawn() } else { Sequencer::default() };
         let network = Arc::new(TestNetwork::new(sequencer, self.history_limit));
         let controller_failures = FailureLog::default();
         let cluster = start_control_plane(builder.seed(seed), &network, controller_failures.clone()).await?;
-        if has_default_node && !cluster.serves("", "nodes") {
-            nodes.clear();
-        }
-        let nodes = (1..).zip(nodes).map(|(n, node)| TestNode::new(&cluster, &network.sequencer, n, node));
-        let nodes = Vec::from_iter(nodes);
-        try_join_all(nodes.iter().map(TestNode::restart)).await?;
-        not_ready::remove_taints(&cluster, &nodes).await?;
 
-        let timeout = self.timeout.unwrap_or(Duration::from_secs(if is_paused { 900 } else { 30 }));
+        // The test has not asked for the default node, so a cluster without the Node API starts without it.
+        if has_default_node && !cluster.serves("", "nodes") {
+            node_configs.clear();
+        }
+        let nodes = start_nodes(&cluster, &network.sequencer, node_configs).await?;
+
+        let default_timeout = if is_paused { PAUSED_WAIT_TIMEOUT } else { REAL_WAIT_TIMEOUT };
+        let timeout = self.timeout.unwrap_or(default_timeout);
         let history = HistoryRecorder::start(&cluster, self.history_limit).await?;
         let cluster = TestCluster { cluster, nodes, network, controller_failures, history, timeout };
+
         for object in self.objects {
             cluster.apply_json(&object?).await?;
         }
         Ok(cluster)
     }
+}
+
+/// Boots the nodes concurrently, and waits until pods can be scheduled on them.
+async fn start_nodes(
+    cluster: &Cluster,
+    sequencer: &Sequencer,
+    configs: Vec<NodeConfig>,
+) -> Result<Vec<TestNode>> {
+    let mut nodes = Vec::new();
+    for (number, config) in (1..).zip(configs) {
+        nodes.push(TestNode::new(cluster, sequencer, number, config));
+    }
+
+    try_join_all(nodes.iter().map(TestNode::restart)).await?;
+    not_ready::remove_taints(cluster, &nodes).await?;
+    Ok(nodes)
 }
 
 /// Replaces the clock and the remaining sources of randomness.
@@ -246,21 +276,27 @@ async fn start_control_plane(
     builder.transport = Some(Box::new(|transport| wrapper.wrap_transport(transport)));
     let mut starting = start_api_server(builder).await?;
     network.server.get_or_init(|| (starting.cluster().api().clone(), starting.cluster().clock()));
-    let supervisor = starting.cluster().assembly().supervisor().clone();
-    // A controller manager survives the panic of a reconcile, but a test should not.
-    let fail_on_panic = move |manager: kube_ctrl::ControllerManager| {
-        let mut panics = manager.panics();
-        let shutdown = supervisor.shutdown();
-        supervisor.spawn("kube-controller-manager", async move {
-            match shutdown.run_until_cancelled(panics.changed()).await {
-                Some(Ok(())) => Err(panics.borrow().clone()),
-                _ => Ok(()),
-            }
-        });
-        manager
-    };
-    starting.start_controllers(|manager| with_failure_log(fail_on_panic(manager), failures)).await?;
+
+    let cluster = starting.cluster().clone();
+    let controllers = starting.start_controllers(move |manager| {
+        fail_on_panic(&cluster, &manager);
+        with_failure_log(manager, failures)
+    });
+    controllers.await?;
     starting.finish().await
+}
+
+/// Stops the cluster when a reconcile panics. A controller manager survives that, but a test should not.
+fn fail_on_panic(cluster: &Cluster, manager: &kube_ctrl::ControllerManager) {
+    let supervisor = cluster.assembly().supervisor();
+    let mut panics = manager.panics();
+    let shutdown = supervisor.shutdown();
+    supervisor.spawn("kube-controller-manager", async move {
+        match shutdown.run_until_cancelled(panics.changed()).await {
+            Some(Ok(())) => Err(panics.borrow().clone()),
+            _ => Ok(()),
+        }
+    });
 }
 
 /// Starts the API server in a task, which waits its turn behind all the watch caches that it spawns. tokio would poll
@@ -274,7 +310,8 @@ fn parse_seed(variable: Result<String, VarError>) -> Result<u64> {
     let seed = match &variable {
         Err(VarError::NotPresent) => Some(0),
         Ok(text) if text.is_empty() => Some(0),
-        text => text.as_ref().ok().and_then(|text| text.trim().parse().ok()),
+        Ok(text) => text.trim().parse().ok(),
+        Err(VarError::NotUnicode(_)) => None,
     };
     seed.ok_or_else(|| Error::Invalid(format!("{SEED_VARIABLE} must be an unsigned integer")))
 }

@@ -136,7 +136,10 @@ impl TestCluster {
     /// Sets the simulated behaviour of the selected containers on all nodes. The first script with CPU or
     /// memory usage also starts the metrics API, which autoscalers need.
     pub fn script_for(&self, selector: Selector, script: Script) {
-        self.nodes.iter().for_each(|node| node.runtime().script_for(selector.clone(), script.clone()));
+        for node in &self.nodes {
+            node.runtime().script_for(selector.clone(), script.clone());
+        }
+
         if script.cpu_millis.is_some() || script.memory_bytes.is_some() {
             let cluster = self.cluster.clone();
             let start = async move { cluster.start_metrics_api().await };
@@ -156,7 +159,8 @@ impl TestCluster {
     #[track_caller]
     pub fn node(&self, name: &str) -> &TestNode {
         let Some(node) = self.nodes.iter().find(|node| node.name() == name) else {
-            panic!("node {name:?} not found in {:?}", Vec::from_iter(self.nodes.iter().map(TestNode::name)))
+            let names: Vec<_> = self.nodes.iter().map(TestNode::name).collect();
+            panic!("node {name:?} not found in {names:?}")
         };
         node
     }

@@ -14,11 +14,23 @@ const HEARTBEAT_PERIOD: SignedDuration = SignedDuration::from_secs(10);
 /// time does not run backwards.
 pub(super) async fn resume(store: &dyn Store) -> kube_store::Result<Timestamp> {
     let stored = store.range(RangeRequest::prefix("/registry/")).await?.kvs;
-    let objects = stored.iter().filter_map(|kv| serde_json::from_slice::<Value>(&kv.value).ok());
-    let times = objects.filter_map(|object| {
-        let time =
-            object["spec"]["renewTime"].as_str().or(object["metadata"]["creationTimestamp"].as_str())?;
-        time.parse::<Timestamp>().ok()?.checked_add(HEARTBEAT_PERIOD).ok()
-    });
-    Ok(times.fold(EPOCH, Timestamp::max))
+
+    let mut start = EPOCH;
+    for kv in &stored {
+        if let Some(time) = latest_timestamp(&kv.value)
+            && let Ok(stopped_by) = time.checked_add(HEARTBEAT_PERIOD)
+        {
+            start = start.max(stopped_by);
+        }
+    }
+    Ok(start)
+}
+
+/// Returns the renewal time of a Lease, or the creation time of another object. Returns `None` for a value that is
+/// not JSON, such as an encrypted object.
+fn latest_timestamp(stored: &[u8]) -> Option<Timestamp> {
+    let object: Value = serde_json::from_slice(stored).ok()?;
+    let renewed = object["spec"]["renewTime"].as_str();
+    let created = object["metadata"]["creationTimestamp"].as_str();
+    renewed.or(created)?.parse().ok()
 }

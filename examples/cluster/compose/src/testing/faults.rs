@@ -37,6 +37,21 @@ pub(super) enum FaultEffect {
     Delay(Duration),
 }
 
+/// The reason why a fault can never match a request.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum InvalidFault {
+    #[error("unknown verb {0:?}: use one of {verbs}", verbs = VERBS.join(", "))]
+    UnknownVerb(String),
+    #[error("after_commit applies only to writes")]
+    ReadAfterCommit,
+    #[error("unknown subresource {0:?}")]
+    UnknownSubresource(String),
+    #[error("unknown resource {alias:?}: use {plural:?}")]
+    ResourceAlias { alias: String, plural: String },
+    #[error("unknown resource {0:?}: use the lower-case plural, without its group")]
+    MalformedResource(String),
+}
+
 impl Fault {
     fn new(effect: FaultEffect) -> Self {
         Self { effect, is_after_commit: false, resource: None, times: 1, verbs: Vec::new(), name: None }
@@ -110,48 +125,71 @@ impl Fault {
     }
 
     pub(super) fn matches(&self, request: &LoggedRequest) -> bool {
-        let is_named = |name: &String| match name.split_once('/') {
-            Some((namespace, name)) => namespace == request.namespace && name == request.name,
-            None => *name == request.name,
-        };
         self.times > 0
             && (self.verbs.is_empty() || self.verbs.contains(&request.verb))
             && (!self.is_after_commit || request.is_write())
             && self.resource.as_ref().is_none_or(|resource| *resource == request.resource)
-            && self.name.as_ref().is_none_or(is_named)
+            && self.matches_name(request)
+    }
+
+    fn matches_name(&self, request: &LoggedRequest) -> bool {
+        let Some(name) = &self.name else { return true };
+        match name.split_once('/') {
+            Some((namespace, name)) => namespace == request.namespace && name == request.name,
+            None => *name == request.name,
+        }
     }
 
     /// Returns whether the resource is served, or the reason why the fault can never match. A resource that
     /// is not served may still come with a CRD.
-    pub(super) fn validate(&self, kinds: &Kinds) -> Result<bool, String> {
+    pub(super) fn validate(&self, kinds: &Kinds) -> Result<bool, InvalidFault> {
         if let Some(verb) = self.verbs.iter().find(|verb| !VERBS.contains(&verb.as_str())) {
-            return Err(format!("unknown verb {verb:?}: use one of {}", VERBS.join(", ")));
+            return Err(InvalidFault::UnknownVerb(verb.clone()));
         }
-        let is_read = |verb: &String| matches!(verb.as_str(), "get" | "list" | "watch");
-        if self.is_after_commit && !self.verbs.is_empty() && self.verbs.iter().all(is_read) {
-            return Err("after_commit applies only to writes".to_owned());
+
+        let has_only_reads = !self.verbs.is_empty()
+            && self.verbs.iter().all(|verb| matches!(verb.as_str(), "get" | "list" | "watch"));
+        if self.is_after_commit && has_only_reads {
+            return Err(InvalidFault::ReadAfterCommit);
         }
-        self.resource.as_ref().map_or(Ok(true), |resource| validate_resource(resource, kinds))
+
+        match &self.resource {
+            Some(resource) => validate_resource(resource, kinds),
+            None => Ok(true),
+        }
     }
 }
 
-fn validate_resource(resource: &str, kinds: &Kinds) -> Result<bool, String> {
-    let (plural, subresource) = resource.split_once('/').map_or((resource, None), |(a, b)| (a, Some(b)));
-    let mut served = kinds.iter().filter(|kind| kind.plural == plural).peekable();
-    if served.peek().is_some() {
-        return match served.any(|kind| subresource.is_none_or(|name| kind.subresource(name).is_some())) {
-            true => Ok(true),
-            false => Err(format!("unknown subresource {resource:?}")),
-        };
+/// Returns whether `resource` is served, or an error if it is misspelled.
+fn validate_resource(resource: &str, kinds: &Kinds) -> Result<bool, InvalidFault> {
+    let (plural, subresource) = match resource.split_once('/') {
+        Some((plural, subresource)) => (plural, Some(subresource)),
+        None => (resource, None),
+    };
+
+    // A fault names no group or version, so several kinds may have this plural.
+    let served: Vec<_> = kinds.iter().filter(|kind| kind.plural == plural).collect();
+    if !served.is_empty() {
+        if let Some(subresource) = subresource
+            && served.iter().all(|kind| kind.subresource(subresource).is_none())
+        {
+            return Err(InvalidFault::UnknownSubresource(resource.to_owned()));
+        }
+        return Ok(true);
     }
+
     if let Some(kind) = kinds.iter().find(|kind| is_alias(kind, plural)) {
-        return Err(format!("unknown resource {plural:?}: use {:?}", kind.plural));
+        let alias = plural.to_owned();
+        return Err(InvalidFault::ResourceAlias { alias, plural: kind.plural.to_string() });
     }
-    let is_plural_byte = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    match !plural.is_empty() && plural.bytes().all(is_plural_byte) {
-        true => Ok(false),
-        false => Err(format!("unknown resource {plural:?}: use the lower-case plural, without its group")),
+    if !is_valid_plural(plural) {
+        return Err(InvalidFault::MalformedResource(plural.to_owned()));
     }
+    Ok(false)
+}
+
+fn is_valid_plural(name: &str) -> bool {
+    !name.is_empty() && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
 }
 
 /// Returns whether kubectl would accept `name` for the kind.
@@ -178,7 +216,7 @@ mod tests {
             (on("pods").verbs(["put"]), Err("unknown verb \"put\"")),
             (Fault::gone().after_commit(), Err("only to writes")),
         ] {
-            match (fault.validate(Kinds::builtin()), expected) {
+            match (fault.validate(Kinds::builtin()).map_err(|error| error.to_string()), expected) {
                 (Err(error), Err(part)) => assert!(error.contains(part), "{error}"),
                 (result, expected) => assert_eq!(result, expected.map_err(str::to_owned), "{fault:?}"),
             }

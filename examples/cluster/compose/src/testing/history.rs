@@ -60,6 +60,8 @@ impl TestCluster {
     pub async fn history(&self) -> Result<Vec<Change>> {
         let head = self.store().head().await.map_err(Error::for_component("store"))?;
         let is_complete = tokio::time::timeout(self.timeout, self.history.reaches(head)).await;
+
+        // A full log also ends the recording, and its error is the more useful one.
         let events = self.history.events.entries()?;
         if is_complete != Ok(true) && !self.assembly().supervisor().shutdown().is_cancelled() {
             return Err(Error::for_component("store")("the watch that records the history has failed"));
@@ -81,17 +83,24 @@ impl TestCluster {
 
     pub(super) async fn states(&self, resource: &ApiResource, name: &str) -> Result<Vec<Value>> {
         let (namespace, name) = split_object_name(name);
-        let mut changes = self.history().await?;
-        changes.retain(|change| {
-            (change.kind.as_str(), change.group()) == (resource.kind.as_str(), resource.group.as_str())
-                && (change.name == name && ["", namespace].contains(&change.namespace.as_str()))
-                && change.action != ChangeAction::Deleted
-        });
-        Ok(changes.into_iter().map(|change| change.object).collect())
+
+        let mut states = Vec::new();
+        for change in self.history().await? {
+            let is_of_kind = change.kind == resource.kind && change.group() == resource.group;
+            if is_of_kind && change.is_named(namespace, name) && change.action != ChangeAction::Deleted {
+                states.push(change.object);
+            }
+        }
+        Ok(states)
     }
 }
 
 impl Change {
+    /// Returns whether the object has `name`, and is either in `namespace` or cluster-scoped.
+    pub(super) fn is_named(&self, namespace: &str, name: &str) -> bool {
+        self.name == name && (self.namespace.is_empty() || self.namespace == namespace)
+    }
+
     /// Returns `None` for a key that does not hold an object.
     fn decode(time: Timestamp, event: &Event) -> Option<Self> {
         let (action, stored) = match event.kind {
@@ -99,12 +108,14 @@ impl Change {
             EventKind::Put if event.prev.is_none() => (ChangeAction::Created, &event.kv),
             EventKind::Put => (ChangeAction::Updated, &event.kv),
         };
+
         let mut object = serde_json::from_slice::<Value>(&stored.value).ok()?;
+        let kind = object["kind"].as_str()?.to_owned();
+        let name = object["metadata"]["name"].as_str()?.to_owned();
+        let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
+
+        // Objects are stored without their `resourceVersion`.
         let revision = event.kv.mod_revision;
-        let text = |pointer| object.pointer(pointer).and_then(Value::as_str).map(str::to_owned);
-        let kind = text("/kind")?;
-        let name = text("/metadata/name")?;
-        let namespace = text("/metadata/namespace").unwrap_or_default();
         object["metadata"]["resourceVersion"] = revision.to_string().into();
         Some(Self { revision, time, action, kind, namespace, name, object })
     }
@@ -154,8 +165,11 @@ impl HistoryRecorder {
 
 async fn record(mut stream: WatchStream, events: EventLog, revision: watch::Sender<Revision>, clock: Clock) {
     while let Some(Ok(response)) = stream.next().await {
-        if !response.events.into_iter().all(|event| events.push((clock.now(), event))) {
-            return;
+        for event in response.events {
+            let has_room = events.push((clock.now(), event));
+            if !has_room {
+                return;
+            }
         }
         revision.send_replace(response.revision);
     }

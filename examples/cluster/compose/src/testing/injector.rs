@@ -3,6 +3,7 @@
 use kube_api::kinds::Kinds;
 use parking_lot::Mutex;
 
+use super::faults::InvalidFault;
 use super::{Fault, LoggedRequest};
 
 #[derive(Debug)]
@@ -18,12 +19,13 @@ pub(super) struct FaultInjector(Mutex<Vec<InjectedFault>>);
 
 impl FaultInjector {
     /// Adds a fault, or returns the reason why it can never match.
-    pub(super) fn add(&self, fault: Fault, kinds: &Kinds) -> Result<(), String> {
+    pub(super) fn add(&self, fault: Fault, kinds: &Kinds) -> Result<(), InvalidFault> {
         let is_known = fault.validate(kinds)?;
         self.0.lock().push(InjectedFault { fault, is_known });
         Ok(())
     }
 
+    /// Returns the number of failures that no request has triggered yet.
     pub(super) fn pending(&self) -> usize {
         self.0.lock().iter().fold(0, |sum, injected| sum.saturating_add(injected.fault.times))
     }

@@ -62,6 +62,7 @@ impl NodeLink {
         })
     }
 
+    /// Waits until a partition ends. Returns the token that ends the connection, or `None` if the link is closed.
     async fn connect(&self) -> Option<CancellationToken> {
         let mut states = self.0.subscribe();
         let state = states.wait_for(|state| !matches!(state, LinkState::Partitioned)).await.ok()?.clone();

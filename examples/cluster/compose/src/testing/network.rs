@@ -54,9 +54,17 @@ struct RestartState {
     connections: CancellationToken,
     /// The store revision at the last restart. A restarted server has no watch history before it.
     revision: Revision,
-    /// The user, path and `resourceVersion` of the watches that have expired since. Each expires only once,
-    /// because the real watch cache still lists an idle kind at its old revision.
-    expired: BTreeSet<(String, String, Revision)>,
+    /// The watches that have expired since the last restart. Each expires only once, because the real watch
+    /// cache still lists an idle kind at its old revision.
+    expired: BTreeSet<ResumedWatch>,
+}
+
+/// A watch that continues from a `resourceVersion`.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct ResumedWatch {
+    user: String,
+    path: String,
+    version: Revision,
 }
 
 /// A request with a buffered body, and the transport to the API server.
@@ -119,18 +127,39 @@ impl TestNetwork {
     /// Faults are matched only after the request's turn has come, because the order of arrival is random.
     async fn send(&self, call: Call) -> Response<Body> {
         self.wait_for_turn(&call).await;
-        let info = call.info.clone().filter(|_| call.parts.extensions.get::<UnderTest>().is_some());
-        let Some((info, (api, clock))) = info.zip(self.server.get()) else {
-            return self.send_for_component(call).await;
-        };
-        let request = LoggedRequest::new(clock.now(), &call.user.name, &info, &call.body);
+
+        if call.parts.extensions.get::<UnderTest>().is_some()
+            && let Some(info) = call.info.clone()
+            && let Some((api, clock)) = self.server.get()
+        {
+            return self.send_for_test(call, &info, api, clock).await;
+        }
+        self.send_for_component(call).await
+    }
+
+    /// Logs a request of the code under test, and forwards it subject to faults.
+    async fn send_for_test(
+        &self,
+        call: Call,
+        info: &RequestInfo,
+        api: &ApiServer,
+        clock: &Clock,
+    ) -> Response<Body> {
+        let request = LoggedRequest::new(clock.now(), &call.user.name, info, &call.body);
         let mut pending = PendingRequest { request, log: &self.requests };
-        let watches = (info.verb == Verb::Watch).then(|| self.test_watches.lock().clone());
-        let response =
-            explain_not_found(api, &info, self.forward_with_faults(call, &mut pending.request).await);
+
+        // The token is taken first, so that `drop_watches` also closes a watch that is still being opened.
+        let watches = if info.verb == Verb::Watch { Some(self.test_watches.lock().clone()) } else { None };
+
+        let response = self.forward_with_faults(call, &mut pending.request).await;
+        let response = explain_not_found(api, info, response);
         pending.request.code = response.status().as_u16();
         let response = self.refusals.observe(&pending.request, response).await;
-        response.map(|body| watches.into_iter().fold(body, Body::until_cancelled))
+
+        match watches {
+            Some(watches) => response.map(|body| body.until_cancelled(watches)),
+            None => response,
+        }
     }
 
     /// Forwards a request without faults. A refusal is recorded only if the component is a custom controller.
@@ -157,22 +186,29 @@ impl TestNetwork {
     }
 
     async fn forward_with_faults(&self, call: Call, request: &mut LoggedRequest) -> Response<Body> {
+        // A request during a restart fails anyway, so it does not use up a fault.
         let is_up = self.restart.lock().in_progress == 0;
-        let Some((index, fault)) = is_up.then(|| self.faults.trigger(request)).flatten() else {
+        let triggered = if is_up { self.faults.trigger(request) } else { None };
+        let Some((index, fault)) = triggered else {
             return self.forward(call).await;
         };
         request.is_faulted = true;
+
         if !fault.is_after_commit {
             if let Some(failure) = apply_effect(fault.effect, request).await {
                 return failure;
             }
+            // The request's turn has passed during the delay.
             self.wait_for_turn(&call).await;
             return self.forward(call).await;
         }
+
         let response = self.forward(call).await;
         if response.status().is_success() {
             return apply_effect(fault.effect, request).await.unwrap_or(response);
         }
+
+        // Nothing was committed, so the fault is kept for a later write.
         self.faults.restore(index);
         request.is_faulted = false;
         response
@@ -198,14 +234,19 @@ impl RestartState {
     /// Returns whether `call` resumes a watch from before the last restart, for the first time.
     fn expires(&mut self, call: &Call) -> bool {
         let Some(info) = call.info.as_ref().filter(|info| info.verb == Verb::Watch) else { return false };
-        let mut parameters = call.parts.uri.query().unwrap_or_default().split('&');
-        let version =
-            parameters.find_map(|parameter| parameter.strip_prefix("resourceVersion=")?.parse().ok());
-        version.is_some_and(|version| {
-            (1..self.revision).contains(&version)
-                && self.expired.insert((call.user.name.clone(), info.path.clone(), version))
-        })
+        let query = call.parts.uri.query().unwrap_or_default();
+        let Some(version) = resource_version(query) else { return false };
+
+        // Version 0 means any version, so it never expires.
+        if !(1..self.revision).contains(&version) {
+            return false;
+        }
+        self.expired.insert(ResumedWatch { user: call.user.name.clone(), path: info.path.clone(), version })
     }
+}
+
+fn resource_version(query: &str) -> Option<Revision> {
+    query.split('&').find_map(|parameter| parameter.strip_prefix("resourceVersion=")?.parse().ok())
 }
 
 /// Returns the fault's response, or waits for its delay and returns `None`.
@@ -229,13 +270,14 @@ fn expired_watch() -> Response<Body> {
 
 /// Adds the remedy to the 404 for a resource of a later Kubernetes version.
 fn explain_not_found(api: &ApiServer, info: &RequestInfo, response: Response<Body>) -> Response<Body> {
-    let hint =
-        || later_version_hint(api, |kinds| kinds.find(&info.group, &info.version, &info.resource).is_some());
-    match (response.status() == StatusCode::NOT_FOUND && info.is_resource).then(hint).flatten() {
-        Some(hint) => {
-            let message = format!("the server could not find the requested resource: {hint}");
-            status_response(StatusCode::NOT_FOUND, "NotFound", &message)
-        }
-        None => response,
+    if response.status() != StatusCode::NOT_FOUND || !info.is_resource {
+        return response;
     }
+
+    let hint =
+        later_version_hint(api, |kinds| kinds.find(&info.group, &info.version, &info.resource).is_some());
+    let Some(hint) = hint else { return response };
+
+    let message = format!("the server could not find the requested resource: {hint}");
+    status_response(StatusCode::NOT_FOUND, "NotFound", &message)
 }

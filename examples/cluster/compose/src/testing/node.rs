@@ -64,7 +64,9 @@ impl TestNode {
     pub fn kill(&self) {
         let mut boot = self.boot.lock();
         boot.link.close();
-        boot.stop.iter().for_each(CancellationToken::cancel);
+        if let Some(stop) = &boot.stop {
+            stop.cancel();
+        }
         *boot = Boot::new(boot.runtime.rebooted());
         self.mark_unreachable();
     }
@@ -76,18 +78,23 @@ impl TestNode {
     /// Returns an error if the cluster has stopped, or if the API server rejects the Node.
     pub async fn restart(&self) -> Result<()> {
         self.kill();
-        let runtime = WrapperAdapter(SequencedRuntime(self.runtime(), self.sequencer.clone()));
-        let mut node = Node::numbered(self.number, self.name().to_owned(), Arc::new(runtime));
+
+        let runtime = SequencedRuntime { runtime: self.runtime(), sequencer: self.sequencer.clone() };
+        let mut node = Node::numbered(self.number, self.name().to_owned(), Arc::new(WrapperAdapter(runtime)));
         self.config.configure(&mut node.config)?;
+
         if let Some(object) = self.config.object() {
             let created = objects::create(&objects::all::<NodeObject>(&self.cluster.admin()), object).await;
             created.map_err(|error| Error::Invalid(explained(&*error)))?;
         }
+
+        // The node is added through a copy of the handle, so that only its own clients go through the link.
         let mut cluster = self.cluster.clone();
         let link = self.boot.lock().link.clone();
         if let ClientFactory::InProcess { transport, .. } = &mut cluster.assembly.clients {
             *transport = link.wrap_transport(transport.clone());
         }
+
         let stop = cluster.add_node(node).await?;
         self.boot.lock().stop = Some(stop);
         Ok(())
@@ -118,13 +125,14 @@ impl TestNode {
         let (namespace, pod) = split_object_name(pod);
         let mut sandboxes = runtime.sandboxes(&SandboxFilter::default()).await.ok()?;
         sandboxes.retain(|sandbox| sandbox.pod.namespace == namespace && sandbox.pod.name == pod);
+
         let containers = runtime.containers(&ContainerFilter::default()).await.ok()?;
-        let mut running = containers
-            .into_iter()
-            .filter(|status| status.name == container && status.state == ContainerState::Running);
-        running
-            .find(|status| sandboxes.iter().any(|sandbox| sandbox.id == status.sandbox))
-            .map(|status| (runtime, status.id))
+        let running = containers.into_iter().find(|status| {
+            status.name == container
+                && status.state == ContainerState::Running
+                && sandboxes.iter().any(|sandbox| sandbox.id == status.sandbox)
+        })?;
+        Some((runtime, running.id))
     }
 }
 
@@ -135,7 +143,9 @@ impl TestCluster {
     /// # Errors
     /// Returns an error if the container is not running.
     pub async fn exit(&self, pod: &str, container: &str, code: i32) -> Result<()> {
-        self.find_running_container(pod, container).await.map(|(runtime, id)| runtime.exit(&id, code))
+        let (runtime, id) = self.find_running_container(pod, container).await?;
+        runtime.exit(&id, code);
+        Ok(())
     }
 
     /// Terminates a running container with the reason `OOMKilled`.
@@ -143,7 +153,9 @@ impl TestCluster {
     /// # Errors
     /// Returns an error if the container is not running.
     pub async fn oom_kill(&self, pod: &str, container: &str) -> Result<()> {
-        self.find_running_container(pod, container).await.map(|(runtime, id)| runtime.oom_kill(&id))
+        let (runtime, id) = self.find_running_container(pod, container).await?;
+        runtime.oom_kill(&id);
+        Ok(())
     }
 
     async fn find_running_container(&self, pod: &str, container: &str) -> Result<(FakeRuntime, ContainerId)> {

@@ -9,6 +9,8 @@ use crate::{Error, Result};
 
 /// The resources whose capacity the kubelet reports. All others are extended resources.
 const KUBELET_RESOURCES: [&str; 4] = ["cpu", "memory", "ephemeral-storage", "pods"];
+/// The labels that the kubelet sets by default.
+const KUBELET_LABELS: [&str; 3] = ["kubernetes.io/hostname", "kubernetes.io/os", "kubernetes.io/arch"];
 
 /// A simulated node for [`TestBuilder::node`](super::TestBuilder::node). Invalid values fail the start.
 ///
@@ -65,25 +67,34 @@ impl NodeConfig {
 
     /// Sets the capacity that the kubelet reports, and the default labels that this node overrides.
     pub(super) fn configure(&self, kubelet: &mut kube_node::Config) -> Result<()> {
-        let well_known = ["hostname", "os", "arch"].map(|name| format!("kubernetes.io/{name}"));
-        let overridden = self.labels.clone().into_iter().filter(|(key, _)| well_known.contains(key));
-        kubelet.labels.extend(overridden);
+        let labels = self.labels.clone().into_iter();
+        kubelet.labels.extend(labels.filter(|(key, _)| KUBELET_LABELS.contains(&key.as_str())));
+
         let capacity = kubelet.capacity.get_or_insert_default();
         for (resource, text) in &self.capacity {
-            let invalid =
-                || Error::Invalid(format!("node {:?}: invalid capacity {resource}: {text:?}", self.name));
-            let amount =
-                text.parse::<Quantity>().ok().filter(|amount| amount.nanos() >= 0).ok_or_else(invalid)?;
+            let amount = match text.parse::<Quantity>() {
+                Ok(amount) if amount.nanos() >= 0 => amount,
+                _ => return Err(self.invalid_capacity(resource, text)),
+            };
+
             match resource.as_str() {
                 "cpu" => capacity.cpu_millis = amount.millis(),
                 "memory" => capacity.memory_bytes = amount.value(),
                 "ephemeral-storage" => capacity.disk_bytes = amount.value(),
-                "pods" => kubelet.max_pods = amount.value().try_into().map_err(|_| invalid())?,
+                "pods" => {
+                    kubelet.max_pods =
+                        amount.value().try_into().map_err(|_| self.invalid_capacity(resource, text))?;
+                }
+                // Extended resources are set in the Node that `object` returns.
                 extended if extended.contains('/') => {}
-                _ => return Err(invalid()),
+                _ => return Err(self.invalid_capacity(resource, text)),
             }
         }
         Ok(())
+    }
+
+    fn invalid_capacity(&self, resource: &str, quantity: &str) -> Error {
+        Error::Invalid(format!("node {:?}: invalid capacity {resource}: {quantity:?}", self.name))
     }
 
     /// Returns the Node that an administrator creates before the kubelet registers, or `None` if the kubelet's
@@ -91,13 +102,19 @@ impl NodeConfig {
     pub(super) fn object(&self) -> Option<Value> {
         let mut extended = self.capacity.clone();
         extended.retain(|resource, _| !KUBELET_RESOURCES.contains(&resource.as_str()));
-        let taints = Vec::from_iter(self.taints.iter().map(|taint| parse_taint(taint)));
+        if self.labels.is_empty() && self.taints.is_empty() && extended.is_empty() {
+            return None;
+        }
+
+        let taints: Vec<_> = self.taints.iter().map(|taint| parse_taint(taint)).collect();
         let annotations = json!({"volumes.kubernetes.io/controller-managed-attach-detach": "true"});
-        (!self.labels.is_empty() || !taints.is_empty() || !extended.is_empty()).then(|| {
-            json!({"apiVersion": "v1", "kind": "Node",
-                "metadata": {"name": self.name, "labels": self.labels, "annotations": annotations},
-                "spec": {"taints": taints}, "status": {"capacity": extended, "allocatable": extended}})
-        })
+        Some(json!({
+            "apiVersion": "v1",
+            "kind": "Node",
+            "metadata": {"name": self.name, "labels": self.labels, "annotations": annotations},
+            "spec": {"taints": taints},
+            "status": {"capacity": extended, "allocatable": extended},
+        }))
     }
 }
 

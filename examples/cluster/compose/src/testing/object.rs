@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::TestCluster;
 use super::readiness::{is_ready, terminal_failure};
-use super::wait::{READINESS, split_object_name};
+use super::wait::{Goal, split_object_name};
 use crate::{Error, Result};
 
 /// A reference to an object that is read as `K`. The object and its CRD need not exist yet.
@@ -71,14 +71,16 @@ impl TestCluster {
 
         let metadata = &object["metadata"];
         let namespace = metadata["namespace"].as_str().filter(|namespace| !namespace.is_empty());
-        let name =
-            format!("{}/{}", namespace.unwrap_or("default"), metadata["name"].as_str().unwrap_or_default());
-        Ok(self.object_like(&object, &name).typed())
+        let namespace = namespace.unwrap_or("default");
+        let name = metadata["name"].as_str().unwrap_or_default();
+        Ok(self.object_like(&object, &format!("{namespace}/{name}")).typed())
     }
 
+    /// Refers to the object `name` that has the `apiVersion` and `kind` of `model`.
     fn object_like(&self, model: &Value, name: &str) -> TestObject<'_> {
-        let text = |field: &str| model[field].as_str().unwrap_or_default();
-        self.object(text("apiVersion"), text("kind"), name)
+        let api_version = model["apiVersion"].as_str().unwrap_or_default();
+        let kind = model["kind"].as_str().unwrap_or_default();
+        self.object(api_version, kind, name)
     }
 }
 
@@ -110,13 +112,17 @@ impl<'a, K> TestObject<'a, K> {
     /// Returns the errors of [`TestCluster::wait_deleted`].
     pub async fn wait_deleted(&self) -> Result<()> {
         self.cluster.check_kind(&self.resource)?;
+
+        // Every object of a kind that is not served would look deleted.
         if let Some(reason) = self.cluster.not_served(&self.resource).await {
             return Err(Error::Invalid(reason));
         }
-        self.poll("deletion", &|object| Ok(object.is_null())).await.map(drop)
+
+        self.poll(Goal::Deletion, &|object| Ok(object.is_null())).await?;
+        Ok(())
     }
 
-    async fn poll(&self, goal: &str, predicate: &(dyn Fn(&Value) -> Result<bool> + Sync)) -> Result<Value> {
+    async fn poll(&self, goal: Goal, predicate: &(dyn Fn(&Value) -> Result<bool> + Sync)) -> Result<Value> {
         self.cluster.poll(self.resource.clone(), &self.name, goal, predicate).await
     }
 }
@@ -138,7 +144,7 @@ impl<K: DeserializeOwned> TestObject<'_, K> {
     /// Returns the errors of [`TestCluster::wait_for`].
     pub async fn wait_for(&self, predicate: impl Fn(&K) -> bool + Sync) -> Result<K> {
         let predicate = |object: &Value| Ok(!object.is_null() && predicate(&from_json(object)?));
-        from_json(&self.poll("the condition", &predicate).await?)
+        from_json(&self.poll(Goal::Condition, &predicate).await?)
     }
 
     /// Waits until the object is [ready](TestCluster::wait_ready).
@@ -146,11 +152,7 @@ impl<K: DeserializeOwned> TestObject<'_, K> {
     /// # Errors
     /// Returns the errors of [`TestCluster::wait_ready`].
     pub async fn wait_ready(&self) -> Result<K> {
-        let predicate = |object: &Value| match terminal_failure(object) {
-            Some(reason) => Err(Error::Failed(reason)),
-            None => Ok(is_ready(object)),
-        };
-        from_json(&self.poll(READINESS, &predicate).await?)
+        from_json(&self.poll(Goal::Readiness, &check_readiness).await?)
     }
 
     /// Returns [every state](TestCluster::history_of) that the object has had.
@@ -160,6 +162,14 @@ impl<K: DeserializeOwned> TestObject<'_, K> {
     pub async fn history(&self) -> Result<Vec<K>> {
         self.cluster.check_kind(&self.resource)?;
         self.cluster.states(&self.resource, &self.name).await?.iter().map(from_json).collect()
+    }
+}
+
+/// Returns whether an object is ready, or [`Error::Failed`] if it never will be.
+fn check_readiness(object: &Value) -> Result<bool> {
+    match terminal_failure(object) {
+        Some(reason) => Err(Error::Failed(reason)),
+        None => Ok(is_ready(object)),
     }
 }
 

@@ -67,7 +67,7 @@ impl RefusalLog {
 
     /// Returns the lines of a report, or none if nothing was refused.
     pub(super) fn describe(&self) -> Vec<String> {
-        let mut lines = Vec::from_iter(self.0.lock().iter().map(|refusal| format!("  {refusal}")));
+        let mut lines = self.0.lock().iter().map(|refusal| format!("  {refusal}")).collect::<Vec<_>>();
         if !lines.is_empty() {
             lines.insert(0, "refused requests of the code under test, the latest last:".to_owned());
         }

@@ -23,8 +23,15 @@ const QUEUE_CAPACITY: usize = 1024;
 /// A task that yields resumes when the run queue is empty, or after 61 other tasks.
 const YIELDS_UNTIL_IDLE: usize = 3;
 
-/// A call's sort key: its time, description and body.
-type SortKey = (Instant, String, Bytes);
+/// The position of a call in the queue. The fields are compared in the order of their declaration.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct SortKey {
+    time: Instant,
+    description: String,
+    body: Bytes,
+}
+
+/// A call, and the channel that releases it.
 type QueuedCall = (SortKey, oneshot::Sender<()>);
 
 /// Releases calls one at a time. The default, for real time, releases them immediately.
@@ -43,8 +50,10 @@ impl Sequencer {
     pub(super) async fn turn(&self, description: String, body: Bytes) {
         let Some(sender) = &self.0 else { return };
         let (release_tx, release_rx) = oneshot::channel();
+        let sort_key = SortKey { time: Instant::now(), description, body };
+
         // The send and the receive fail only when the runtime shuts down.
-        let _ = sender.send(((Instant::now(), description, body), release_tx)).await;
+        let _ = sender.send((sort_key, release_tx)).await;
         let _ = release_rx.await;
     }
 
@@ -69,16 +78,22 @@ async fn release_in_order(mut queue: mpsc::Receiver<QueuedCall>) {
             let Some((sort_key, release_tx)) = queue.recv().await else { return };
             waiting.entry(sort_key).or_default().push(release_tx);
         }
+
         tokio::time::sleep(TICK).await;
         // Other timers of this instant must not race with the released call.
         yield_until_idle().await;
         while let Ok((sort_key, release_tx)) = queue.try_recv() {
             waiting.entry(sort_key).or_default().push(release_tx);
         }
+
         // Identical calls are released together, because their order cannot matter. An abandoned call takes
         // no turn, because it is random whether a cancelled task got as far as making it.
         while let Some((_, identical)) = waiting.pop_first() {
-            if identical.into_iter().filter_map(|release_tx| release_tx.send(()).ok()).count() > 0 {
+            let mut has_released = false;
+            for release_tx in identical {
+                has_released |= release_tx.send(()).is_ok();
+            }
+            if has_released {
                 break;
             }
         }
@@ -86,17 +101,20 @@ async fn release_in_order(mut queue: mpsc::Receiver<QueuedCall>) {
 }
 
 /// Orders the runtime calls that allocate IDs and pod IPs.
-pub(super) struct SequencedRuntime(pub(super) FakeRuntime, pub(super) Sequencer);
+pub(super) struct SequencedRuntime {
+    pub(super) runtime: FakeRuntime,
+    pub(super) sequencer: Sequencer,
+}
 
 #[async_trait]
 impl RuntimeWrapper for SequencedRuntime {
     fn inner(&self) -> &dyn Runtime {
-        &self.0
+        &self.runtime
     }
 
     async fn run_sandbox(&self, config: &SandboxConfig) -> kube_node::Result<SandboxId> {
-        self.1.turn(format!("sandbox {}", config.pod.uid), Bytes::new()).await;
-        self.0.run_sandbox(config).await
+        self.sequencer.turn(format!("sandbox {}", config.pod.uid), Bytes::new()).await;
+        self.runtime.run_sandbox(config).await
     }
 
     async fn create_container(
@@ -105,7 +123,7 @@ impl RuntimeWrapper for SequencedRuntime {
         config: &ContainerConfig,
         pod: &SandboxConfig,
     ) -> kube_node::Result<ContainerId> {
-        self.1.turn(format!("container {} {}", pod.pod.uid, config.name), Bytes::new()).await;
-        self.0.create_container(sandbox, config, pod).await
+        self.sequencer.turn(format!("container {} {}", pod.pod.uid, config.name), Bytes::new()).await;
+        self.runtime.create_container(sandbox, config, pod).await
     }
 }

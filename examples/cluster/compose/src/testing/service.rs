@@ -80,6 +80,7 @@ where
     let mut bytes = Vec::new();
 
     while let Some(frame) = poll_fn(|context| body.as_mut().poll_frame(context)).await {
+        // A frame of trailers has no data.
         bytes.extend_from_slice(&frame.map_err(Into::into)?.into_data().unwrap_or_default());
         if bytes.len() > MAX_BODY_MIB << 20 {
             return Err(format!("the request body exceeds {MAX_BODY_MIB} MiB").into());

@@ -13,11 +13,27 @@ use super::served::later_version_hint;
 use super::{TestCluster, TestObject, report};
 use crate::{Error, Result};
 
-/// The initial and maximum poll interval. The interval doubles after each poll.
-const POLL_INTERVALS: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(250));
+/// The first poll interval. The interval doubles after each poll.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(2);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The goal of the waits whose timeout can name a field.
-pub(super) const READINESS: &str = "readiness";
+/// The purpose of a wait, which its error names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Goal {
+    Condition,
+    Readiness,
+    Deletion,
+}
+
+impl Goal {
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Condition => "the condition",
+            Self::Readiness => "readiness",
+            Self::Deletion => "deletion",
+        }
+    }
+}
 
 /// Splits `NAME` or `NAMESPACE/NAME` into namespace and name. The namespace defaults to `default`.
 pub(super) fn split_object_name(name: &str) -> (&str, &str) {
@@ -84,19 +100,21 @@ impl TestCluster {
         &self,
         resource: ApiResource,
         name: &str,
-        goal: &str,
+        goal: Goal,
         predicate: &(dyn Fn(&Value) -> Result<bool> + Sync),
     ) -> Result<Value> {
         self.check_kind(&resource)?;
-        let (namespace, name) = split_object_name(name);
-        let start = Instant::now();
-        let mut interval = POLL_INTERVALS.0;
         let kind = &resource.kind;
+        let (namespace, name) = split_object_name(name);
+
+        let start = Instant::now();
+        let mut interval = MIN_POLL_INTERVAL;
         let mut object = Value::Null;
         loop {
             if let Some(failure) = self.assembly().supervisor().failure() {
                 return Err(failure);
             }
+
             // The kind is looked up each time, because its CRD may be installed during the wait.
             let verdict = match self.served_api(&resource, namespace).get_opt(name).await {
                 // The API server is restarting.
@@ -106,28 +124,47 @@ impl TestCluster {
                     predicate(&object)
                 }
             };
-            let (variant, head): (fn(String) -> Error, _) = match verdict {
+
+            match verdict {
                 Ok(true) => return Ok(object),
                 Ok(false) if start.elapsed() < self.timeout => {
                     tokio::time::sleep(interval).await;
-                    interval = (interval * 2).min(POLL_INTERVALS.1);
-                    continue;
+                    interval = (interval * 2).min(MAX_POLL_INTERVAL);
                 }
-                Ok(false) => (
-                    Error::Timeout,
-                    format!("timed out after {:?} waiting for {goal} of {kind} {name}", self.timeout),
-                ),
+                Ok(false) => {
+                    let details = self.failure_details(&resource, &object, namespace, goal).await;
+                    return Err(Error::Timeout(format!(
+                        "timed out after {:?} waiting for {} of {kind} {name}{details}",
+                        self.timeout,
+                        goal.as_str()
+                    )));
+                }
                 Err(Error::Failed(reason)) => {
-                    (Error::Failed, format!("{kind} {name} will never be ready: {reason}"))
+                    let details = self.failure_details(&resource, &object, namespace, goal).await;
+                    let message = format!("{kind} {name} will never be ready: {reason}{details}");
+                    return Err(Error::Failed(message));
                 }
                 Err(error) => return Err(error),
-            };
-
-            let field = unready_field(&object).filter(|_| goal == READINESS && !object.is_null());
-            let field = field.map(|field| format!("\n{field}")).unwrap_or_default();
-            let report = report::failure_report(self, &resource, &object, namespace).await;
-            return Err(variant(head + &field + &report));
+            }
         }
+    }
+
+    /// Returns the lines that explain a failed wait, each preceded by a newline.
+    async fn failure_details(
+        &self,
+        resource: &ApiResource,
+        object: &Value,
+        namespace: &str,
+        goal: Goal,
+    ) -> String {
+        let report = report::failure_report(self, resource, object, namespace).await;
+        if goal == Goal::Readiness
+            && !object.is_null()
+            && let Some(field) = unready_field(object)
+        {
+            return format!("\n{field}{report}");
+        }
+        report
     }
 
     /// Returns an `Api` with the plural that the server has for the kind, since that of an untyped object is a guess.
@@ -148,14 +185,21 @@ impl TestCluster {
         }
 
         let hint = later_version_hint(self.api(), |kinds| kinds.of_object(api_version, kind).is_some());
-        hint.map_or(Ok(()), |hint| Err(Error::Invalid(format!("{api_version} {kind} is not served: {hint}"))))
+        if let Some(hint) = hint {
+            return Err(Error::Invalid(format!("{api_version} {kind} is not served: {hint}")));
+        }
+        Ok(())
     }
 
     /// Returns a message if a kind is not served. It asks the server, because the kind may be aggregated.
     pub(super) async fn not_served(&self, resource: &ApiResource) -> Option<String> {
+        let ApiResource { api_version, kind, .. } = resource;
         let listed = self.served_api(resource, "default").list(&ListParams::default().limit(1)).await;
-        matches!(listed, Err(kube::Error::Api(status)) if status.code == 404).then(|| {
-            format!("{} {} is not served: install its CRD first", resource.api_version, resource.kind)
-        })
+        match listed {
+            Err(kube::Error::Api(status)) if status.code == 404 => {
+                Some(format!("{api_version} {kind} is not served: install its CRD first"))
+            }
+            _ => None,
+        }
     }
 }
