@@ -125,7 +125,9 @@ impl Store for RootedStore {
         let mut response = self.inner.lease(request).await?;
         if let LeaseResponse::TimeToLive { keys, .. } = &mut response {
             keys.retain(|key| key.starts_with(&self.root));
-            keys.iter_mut().for_each(|key| *key = key.slice(self.root.len()..));
+            for key in keys {
+                *key = key.slice(self.root.len()..);
+            }
         }
         Ok(response)
     }

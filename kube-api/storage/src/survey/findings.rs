@@ -197,16 +197,14 @@ impl StartupScanResults {
 
     fn missing_key_error(&self) -> Option<String> {
         let (class, FailedKeys { keys, first_error }) = self.undecryptable.first_key_value()?;
-        let found;
-        let remedy;
-        if class.encryption.is_empty() {
-            found = "unencrypted objects".to_owned();
-            remedy = "Add the provider `identity` to the encryption configuration";
+        let (found, remedy) = if class.encryption.is_empty() {
+            let remedy = "Add the provider `identity` to the encryption configuration";
+            ("unencrypted objects".to_owned(), remedy)
         } else {
-            found = format!("objects encrypted as {}", class.encryption.escape_ascii());
-            remedy = "Give --encryption-provider-config with the key that wrote them; if that is lost, \
+            let remedy = "Give --encryption-provider-config with the key that wrote them; if that is lost, \
                 start with --allow-undecryptable-objects and delete them with etcdctl";
-        }
+            (format!("objects encrypted as {}", class.encryption.escape_ascii()), remedy)
+        };
         Some(format!(
             "the store holds {found} ({keys}) that this server cannot read: {first_error}; nothing was written. {remedy}"
         ))

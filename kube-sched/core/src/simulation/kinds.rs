@@ -4,116 +4,178 @@ use super::load::Loader;
 use super::objects::Object;
 use crate::Error;
 
+type LoadFn = fn(&mut Loader, &Object) -> Result<(), Error>;
+
 /// A kind of object, and the function that loads one into a simulation.
 #[derive(Debug)]
 pub(super) struct Kind {
     pub(super) api_version: &'static str,
     pub(super) name: &'static str,
     pub(super) plural: &'static str,
-    pub(super) load: fn(&mut Loader, &Object) -> Result<(), Error>,
-}
-
-macro_rules! kinds {
-    ($($version:literal $name:ident $plural:ident => $load:expr),+ $(,)?) => {
-        /// The kinds in loading order: classes and selectors, nodes, pods, and then what depends on pods.
-        pub(super) static KINDS: &[Kind] = &[
-            $(Kind { api_version: $version, name: stringify!($name), plural: stringify!($plural), load: $load }),+
-        ];
-    };
-}
-
-/// A loader that decodes the object and passes it to a method of one of the `Loader`'s parts.
-macro_rules! store {
-    ($part:ident . $method:ident) => {
-        |loader, object| object.decode().map(|decoded| loader.$part().$method(decoded))
-    };
-}
-
-/// A loader for a kind that is not modelled.
-macro_rules! warn {
-    ($cause:literal) => {
-        |loader, object| {
-            loader.warn($cause, &object.name);
-            Ok(())
-        }
-    };
-}
-
-/// A loader that warns unless a control plane reads the object.
-macro_rules! for_admission {
-    ($cause:literal) => {
-        |loader, object| loader.for_admission($cause, object)
-    };
-}
-
-kinds! {
-    "v1" Namespace namespaces => Loader::namespace,
-    "v1" Service services => Loader::service,
-    "v1" LimitRange limitranges => store!(admission.upsert_limit_range),
-    "scheduling.k8s.io/v1" PriorityClass priorityclasses => store!(admission.upsert_priority_class),
-    "node.k8s.io/v1" RuntimeClass runtimeclasses => store!(admission.upsert_runtime_class),
-    "storage.k8s.io/v1" StorageClass storageclasses => store!(storage.upsert_class),
-    "storage.k8s.io/v1" CSINode csinodes => store!(storage.upsert_csi_node),
-    "storage.k8s.io/v1" CSIDriver csidrivers => store!(storage.upsert_csi_driver),
-    "storage.k8s.io/v1" CSIStorageCapacity csistoragecapacities => store!(storage.upsert_capacity),
-    "v1" PersistentVolume persistentvolumes => Loader::volume,
-    "v1" PersistentVolumeClaim persistentvolumeclaims => store!(storage.upsert_claim),
-    "resource.k8s.io/v1" DeviceClass deviceclasses => store!(devices.upsert_class),
-    "resource.k8s.io/v1" DeviceTaintRule devicetaintrules => Loader::taint_rule,
-    "resource.k8s.io/v1" ResourceSlice resourceslices => Loader::slice,
-    "resource.k8s.io/v1" ResourceClaim resourceclaims => store!(simulation.store_device_claim),
-    "resource.k8s.io/v1" ResourceClaimTemplate resourceclaimtemplates => Loader::claim_template,
-    "v1" Node nodes => Loader::node,
-    "apps/v1" DaemonSet daemonsets => Loader::workload,
-    "apps/v1" StatefulSet statefulsets => Loader::workload,
-    "apps/v1" Deployment deployments => Loader::workload,
-    "apps/v1" ReplicaSet replicasets => Loader::workload,
-    "v1" ReplicationController replicationcontrollers => Loader::workload,
-    "batch/v1" Job jobs => Loader::workload,
-    "v1" Pod pods => Loader::pod,
-    "policy/v1" PodDisruptionBudget poddisruptionbudgets => Loader::budget,
-    "batch/v1" CronJob cronjobs => warn!("future runs of CronJobs are not counted"),
-    "v1" ResourceQuota resourcequotas => for_admission!("ResourceQuotas are not enforced"),
-    "autoscaling/v2" HorizontalPodAutoscaler horizontalpodautoscalers => warn!("HorizontalPodAutoscalers do not scale"),
-    "scheduling.k8s.io/v1alpha1" Workload workloads => warn!("the pods of gangs are placed one by one"),
-    "admissionregistration.k8s.io/v1" MutatingWebhookConfiguration mutatingwebhookconfigurations
-        => warn!("mutating webhooks are not called for new pods"),
-    "admissionregistration.k8s.io/v1" ValidatingWebhookConfiguration validatingwebhookconfigurations
-        => Loader::validating_webhook,
-    "admissionregistration.k8s.io/v1" ValidatingAdmissionPolicy validatingadmissionpolicies => |_, _| Ok(()),
-    "admissionregistration.k8s.io/v1" ValidatingAdmissionPolicyBinding validatingadmissionpolicybindings
-        => for_admission!("admission policies are not enforced"),
-    "admissionregistration.k8s.io/v1" MutatingAdmissionPolicy mutatingadmissionpolicies => |_, _| Ok(()),
-    "admissionregistration.k8s.io/v1" MutatingAdmissionPolicyBinding mutatingadmissionpolicybindings
-        => for_admission!("admission policies are not enforced"),
-    "v1" ServiceAccount serviceaccounts => |_, _| Ok(()),
-    "apps/v1" ControllerRevision controllerrevisions => |_, _| Ok(()),
+    pub(super) is_namespaced: bool,
+    /// Whether an object is a pod, or has the template of one.
+    pub(super) has_pod_template: bool,
+    /// Whether a stored object has an assignment or a capacity that applying its manifest would keep.
+    pub(super) has_assigned_state: bool,
+    pub(super) load: LoadFn,
 }
 
 impl Kind {
-    pub(super) fn has_pod_template(&self) -> bool {
-        (matches!(self.api_version, "apps/v1" | "batch/v1") && self.name != "ControllerRevision")
-            || matches!(self.name, "Pod" | "ReplicationController")
+    const fn namespaced(
+        api_version: &'static str,
+        name: &'static str,
+        plural: &'static str,
+        load: LoadFn,
+    ) -> Self {
+        Self {
+            api_version,
+            name,
+            plural,
+            is_namespaced: true,
+            has_pod_template: false,
+            has_assigned_state: false,
+            load,
+        }
     }
 
-    pub(super) fn is_namespaced(&self) -> bool {
-        let is_cluster_scoped = self.name.ends_with("Class")
-            || self.api_version.starts_with("admissionregistration.")
-            || matches!(
-                self.name,
-                "Namespace"
-                    | "Node"
-                    | "PersistentVolume"
-                    | "CSINode"
-                    | "CSIDriver"
-                    | "ResourceSlice"
-                    | "DeviceTaintRule"
-            );
-        !is_cluster_scoped
+    const fn cluster_scoped(
+        api_version: &'static str,
+        name: &'static str,
+        plural: &'static str,
+        load: LoadFn,
+    ) -> Self {
+        Self { is_namespaced: false, ..Self::namespaced(api_version, name, plural, load) }
     }
 
-    /// Whether a stored object has an assignment or a capacity that applying its manifest would keep.
-    pub(super) fn has_assigned_state(&self) -> bool {
-        matches!(self.name, "Node" | "Pod" | "PersistentVolume" | "PersistentVolumeClaim" | "ResourceClaim")
+    const fn with_pod_template(self) -> Self {
+        Self { has_pod_template: true, ..self }
     }
+
+    const fn with_assigned_state(self) -> Self {
+        Self { has_assigned_state: true, ..self }
+    }
+}
+
+const ADMISSION: &str = "admissionregistration.k8s.io/v1";
+const RESOURCE: &str = "resource.k8s.io/v1";
+const STORAGE: &str = "storage.k8s.io/v1";
+
+/// The kinds in loading order: classes and selectors, nodes, pods, and then what depends on pods.
+pub(super) static KINDS: &[Kind] = &[
+    // Selectors and classes.
+    Kind::cluster_scoped("v1", "Namespace", "namespaces", Loader::namespace),
+    Kind::namespaced("v1", "Service", "services", Loader::service),
+    Kind::namespaced("v1", "LimitRange", "limitranges", |loader, object| {
+        object.decode().map(|range| loader.admission().upsert_limit_range(range))
+    }),
+    Kind::cluster_scoped("scheduling.k8s.io/v1", "PriorityClass", "priorityclasses", |loader, object| {
+        object.decode().map(|class| loader.admission().upsert_priority_class(class))
+    }),
+    Kind::cluster_scoped("node.k8s.io/v1", "RuntimeClass", "runtimeclasses", |loader, object| {
+        object.decode().map(|class| loader.admission().upsert_runtime_class(class))
+    }),
+    // Volumes.
+    Kind::cluster_scoped(STORAGE, "StorageClass", "storageclasses", |loader, object| {
+        object.decode().map(|class| loader.storage().upsert_class(class))
+    }),
+    Kind::cluster_scoped(STORAGE, "CSINode", "csinodes", |loader, object| {
+        object.decode().map(|node| loader.storage().upsert_csi_node(node))
+    }),
+    Kind::cluster_scoped(STORAGE, "CSIDriver", "csidrivers", |loader, object| {
+        object.decode().map(|driver| loader.storage().upsert_csi_driver(driver))
+    }),
+    Kind::namespaced(STORAGE, "CSIStorageCapacity", "csistoragecapacities", |loader, object| {
+        object.decode().map(|capacity| loader.storage().upsert_capacity(capacity))
+    }),
+    Kind::cluster_scoped("v1", "PersistentVolume", "persistentvolumes", Loader::volume).with_assigned_state(),
+    Kind::namespaced("v1", "PersistentVolumeClaim", "persistentvolumeclaims", |loader, object| {
+        object.decode().map(|claim| loader.storage().upsert_claim(claim))
+    })
+    .with_assigned_state(),
+    // Devices.
+    Kind::cluster_scoped(RESOURCE, "DeviceClass", "deviceclasses", |loader, object| {
+        object.decode().map(|class| loader.devices().upsert_class(class))
+    }),
+    Kind::cluster_scoped(RESOURCE, "DeviceTaintRule", "devicetaintrules", Loader::taint_rule),
+    Kind::cluster_scoped(RESOURCE, "ResourceSlice", "resourceslices", Loader::slice),
+    Kind::namespaced(RESOURCE, "ResourceClaim", "resourceclaims", |loader, object| {
+        object.decode().map(|claim| loader.simulation().store_device_claim(claim))
+    })
+    .with_assigned_state(),
+    Kind::namespaced(RESOURCE, "ResourceClaimTemplate", "resourceclaimtemplates", Loader::claim_template),
+    // Nodes and pods.
+    Kind::cluster_scoped("v1", "Node", "nodes", Loader::node).with_assigned_state(),
+    Kind::namespaced("apps/v1", "DaemonSet", "daemonsets", Loader::workload).with_pod_template(),
+    Kind::namespaced("apps/v1", "StatefulSet", "statefulsets", Loader::workload).with_pod_template(),
+    Kind::namespaced("apps/v1", "Deployment", "deployments", Loader::workload).with_pod_template(),
+    Kind::namespaced("apps/v1", "ReplicaSet", "replicasets", Loader::workload).with_pod_template(),
+    Kind::namespaced("v1", "ReplicationController", "replicationcontrollers", Loader::workload)
+        .with_pod_template(),
+    Kind::namespaced("batch/v1", "Job", "jobs", Loader::workload).with_pod_template(),
+    Kind::namespaced("v1", "Pod", "pods", Loader::pod).with_pod_template().with_assigned_state(),
+    Kind::namespaced("policy/v1", "PodDisruptionBudget", "poddisruptionbudgets", Loader::budget),
+    // What a simulation does not model, or only with a control plane.
+    Kind::namespaced("batch/v1", "CronJob", "cronjobs", |loader, object| {
+        loader.unmodelled("future runs of CronJobs are not counted", object)
+    })
+    .with_pod_template(),
+    Kind::namespaced("v1", "ResourceQuota", "resourcequotas", |loader, object| {
+        loader.for_admission("ResourceQuotas are not enforced", object)
+    }),
+    Kind::namespaced(
+        "autoscaling/v2",
+        "HorizontalPodAutoscaler",
+        "horizontalpodautoscalers",
+        |loader, object| loader.unmodelled("HorizontalPodAutoscalers do not scale", object),
+    ),
+    Kind::namespaced("scheduling.k8s.io/v1alpha1", "Workload", "workloads", |loader, object| {
+        loader.unmodelled("the pods of gangs are placed one by one", object)
+    }),
+    Kind::cluster_scoped(
+        ADMISSION,
+        "MutatingWebhookConfiguration",
+        "mutatingwebhookconfigurations",
+        |loader, object| loader.unmodelled("mutating webhooks are not called for new pods", object),
+    ),
+    Kind::cluster_scoped(
+        ADMISSION,
+        "ValidatingWebhookConfiguration",
+        "validatingwebhookconfigurations",
+        Loader::validating_webhook,
+    ),
+    Kind::cluster_scoped(
+        ADMISSION,
+        "ValidatingAdmissionPolicy",
+        "validatingadmissionpolicies",
+        for_control_plane,
+    ),
+    Kind::cluster_scoped(
+        ADMISSION,
+        "ValidatingAdmissionPolicyBinding",
+        "validatingadmissionpolicybindings",
+        policy_binding,
+    ),
+    Kind::cluster_scoped(
+        ADMISSION,
+        "MutatingAdmissionPolicy",
+        "mutatingadmissionpolicies",
+        for_control_plane,
+    ),
+    Kind::cluster_scoped(
+        ADMISSION,
+        "MutatingAdmissionPolicyBinding",
+        "mutatingadmissionpolicybindings",
+        policy_binding,
+    ),
+    Kind::namespaced("v1", "ServiceAccount", "serviceaccounts", for_control_plane),
+    Kind::namespaced("apps/v1", "ControllerRevision", "controllerrevisions", for_control_plane),
+];
+
+fn policy_binding(loader: &mut Loader, binding: &Object) -> Result<(), Error> {
+    loader.for_admission("admission policies are not enforced", binding)
+}
+
+/// Skips an object that is collected only so that a control plane can read it.
+fn for_control_plane(_: &mut Loader, _: &Object) -> Result<(), Error> {
+    Ok(())
 }

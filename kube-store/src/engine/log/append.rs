@@ -23,7 +23,7 @@ pub(super) struct SegmentPreallocation {
 impl SegmentPreallocation {
     fn start(disk: SegmentDir, segment: u32, capacity: u32, retired: Option<u32>) -> io::Result<Self> {
         #[cfg(test)]
-        disk.faults.start_thread()?;
+        disk.faults.check_free_thread()?;
         let thread = std::thread::Builder::new().name("kube-store-log".into());
         let thread = thread.spawn(move || disk.create(segment, capacity, retired))?;
         Ok(Self { capacity, thread })

@@ -170,7 +170,7 @@ impl SegmentDir {
             }
             None => {
                 #[cfg(test)]
-                self.faults.allocate()?;
+                self.faults.check_free_space()?;
                 let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC;
                 self.zero_fill(&open(temp_path, flags)?, capacity)?;
                 open(temp_path, SYNC_WRITE_FLAGS)?

@@ -24,6 +24,7 @@ struct FaultInjectorState {
 
 impl FaultInjector {
     /// Simulates a crash after `steps` more I/O operations. Only `tenths` tenths of the next write reach the disk.
+    /// This replaces all faults that were set before.
     pub(super) fn crash_after(&self, steps: usize, tenths: usize) {
         *self.0.lock() =
             FaultInjectorState { remaining_steps: Some(steps), tenths, ..FaultInjectorState::default() };
@@ -52,15 +53,17 @@ impl FaultInjector {
         self.0.lock().has_no_free_thread = true;
     }
 
-    pub(super) fn allocate(&self) -> io::Result<()> {
+    /// Fails like an allocation on a disk without free space, if there is none.
+    pub(super) fn check_free_space(&self) -> io::Result<()> {
         if self.free_space() == Some(0) { Err(Errno::NOSPC.into()) } else { Ok(()) }
     }
 
-    pub(super) fn start_thread(&self) -> io::Result<()> {
+    /// Fails like the start of a thread, if all threads are taken.
+    pub(super) fn check_free_thread(&self) -> io::Result<()> {
         if self.0.lock().has_no_free_thread { Err(Errno::AGAIN.into()) } else { Ok(()) }
     }
 
-    /// Stops injecting failures.
+    /// Ends a simulated crash or shortage. The free space and the threads stay as they were set.
     pub(super) fn repair(&self) {
         self.0.lock().remaining_steps = None;
     }

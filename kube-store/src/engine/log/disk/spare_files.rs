@@ -64,7 +64,7 @@ impl SegmentDir {
     /// Creates or enlarges a spare file. Nothing is written, so this is quick.
     pub(in crate::engine::log) fn allocate_spare(&self, spare: u32, size: u32) -> io::Result<()> {
         #[cfg(test)]
-        self.faults.allocate()?;
+        self.faults.check_free_space()?;
         let file = open(&self.spare_path(spare), OFlags::WRONLY | OFlags::CREATE)?;
         Ok(rustix::fs::fallocate(file, FallocateFlags::empty(), 0, size.into())?)
     }
