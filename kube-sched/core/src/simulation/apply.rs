@@ -19,8 +19,8 @@ impl Objects {
 
         for (key, object) in other.all {
             let exists = self.all.get(&key).is_some_and(|old| old.is_stored);
-            let is_update_with_state = exists && object.kind.has_assigned_state();
-            let is_reconciled = object.kind.has_pod_template()
+            let is_update_with_state = exists && object.kind.has_assigned_state;
+            let is_reconciled = object.kind.has_pod_template
                 || matches!(object.kind.name, "Node" | "PodDisruptionBudget" | "ResourceQuota");
 
             if object.is_stored && is_reconciled && !is_update_with_state {
@@ -47,7 +47,7 @@ impl Objects {
 
         // An update leaves the status of a workload alone, and only a node can be created with one.
         let is_node = object.kind.name == "Node";
-        let keeps_status = is_node || (exists && object.kind.has_pod_template());
+        let keeps_status = is_node || (exists && object.kind.has_pod_template);
         if !keeps_status && let Some(fields) = whole.as_object_mut() {
             fields.remove("status");
         }

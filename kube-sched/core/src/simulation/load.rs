@@ -120,8 +120,14 @@ impl Loader {
         self.simulation.snapshot_mut().devices_mut()
     }
 
-    pub(super) fn warn(&mut self, cause: &'static str, object: &str) {
+    fn warn(&mut self, cause: &'static str, object: &str) {
         self.simulation.warnings.add(cause, object);
+    }
+
+    /// Loads an object whose effect is not modelled, which is to warn of it.
+    pub(super) fn unmodelled(&mut self, cause: &'static str, object: &Object) -> Result<(), Error> {
+        self.warn(cause, &object.name);
+        Ok(())
     }
 
     /// Loads an object that only the admission of a control plane reads.

@@ -134,7 +134,7 @@ impl Objects {
 
         let mut workloads = Vec::new();
         for ((position, _), object) in other.all {
-            if object.kind.has_pod_template() {
+            if object.kind.has_pod_template {
                 workloads.push(WorkloadTemplate::parse(&object)?);
             } else {
                 self.store(position, object);
@@ -159,7 +159,7 @@ impl Objects {
 
     pub(super) fn store(&mut self, position: usize, object: Object) {
         let key = (position, object.key());
-        let loses_state = !object.is_stored && object.kind.has_assigned_state();
+        let loses_state = !object.is_stored && object.kind.has_assigned_state;
         if loses_state && self.all.get(&key).is_some_and(|old| old.is_stored) {
             let name = format!("{} {}", object.kind.name, object.name);
             self.warnings.add("manifests of objects that already exist are ignored", &name);
@@ -187,7 +187,7 @@ impl Object {
         let names =
             ObjectMeta { name: field("name"), generate_name: field("generateName"), ..ObjectMeta::default() };
         let name = require_name(kind.name, &names)?;
-        let namespace = if kind.is_namespaced() {
+        let namespace = if kind.is_namespaced {
             field("namespace").unwrap_or_else(|| default_namespace.to_owned())
         } else {
             DEFAULT_NAMESPACE.to_owned()
