@@ -31,13 +31,15 @@ pub(super) async fn remove_taints(cluster: &Cluster, nodes: &[TestNode]) -> Resu
 async fn remove_taint(api: &Api<DynamicObject>, name: &str) -> Result<()> {
     while let Some(node) = api.get_opt(name).await? {
         let taints = items(&node.data["spec"]["taints"]);
-        let kept = Vec::from_iter(taints.iter().filter(|taint| taint["key"] != NOT_READY));
+        let kept: Vec<_> = taints.iter().filter(|taint| taint["key"] != NOT_READY).collect();
         if kept.len() == taints.len() {
             break;
         }
 
+        // A merge patch replaces the whole list, so the `resourceVersion` protects a concurrent change of it.
         let metadata = json!({"resourceVersion": node.metadata.resource_version});
-        let patch = json!({"metadata": metadata, "spec": {"taints": (!kept.is_empty()).then_some(kept)}});
+        let kept = if kept.is_empty() { None } else { Some(kept) };
+        let patch = json!({"metadata": metadata, "spec": {"taints": kept}});
         match api.patch(name, &PatchParams::default(), &Patch::Merge(patch)).await {
             Ok(_) => break,
             Err(kube::Error::Api(status)) if status.code == 409 => {}

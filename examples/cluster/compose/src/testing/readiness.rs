@@ -1,6 +1,6 @@
 //! Decides whether an object is ready, or can never become ready.
 
-use kube_api_values::json::items;
+use kube_api_values::json::{items, text};
 use serde_json::{Value, json};
 
 use super::report::{mismatch, reason_and_message};
@@ -16,10 +16,17 @@ pub(super) fn is_ready(object: &Value) -> bool {
 /// Describes the first field that keeps an object from being ready.
 pub(super) fn unready_field(object: &Value) -> Option<String> {
     let status = &object["status"];
+    let deletion = &object["metadata"]["deletionTimestamp"];
+    if !deletion.is_null() {
+        return Some(mismatch("metadata.deletionTimestamp", deletion, &Value::Null));
+    }
+    if let Some(field) = outdated("status", status, object) {
+        return Some(field);
+    }
+
     let replicas = object["spec"]["replicas"].as_i64().unwrap_or(1);
     let scheduled = status["desiredNumberScheduled"].as_i64().unwrap_or(0);
-
-    let by_kind = || match built_in_kind(object) {
+    match built_in_kind(object) {
         "Deployment" | "StatefulSet" => {
             wrong_count(status, replicas, &["replicas", "updatedReplicas", "readyReplicas"])
         }
@@ -31,14 +38,14 @@ pub(super) fn unready_field(object: &Value) -> Option<String> {
             differs("status.phase", &status["phase"], &json!("Bound"))
         }
         _ => unmet_condition(object),
-    };
-    differs("metadata.deletionTimestamp", &object["metadata"]["deletionTimestamp"], &Value::Null)
-        .or_else(|| outdated("status", status, object))
-        .or_else(by_kind)
+    }
 }
 
+/// Describes the first of the counts `fields` that is not `desired`.
 fn wrong_count(status: &Value, desired: i64, fields: &[&str]) -> Option<String> {
     let count = |field: &str| status[field].as_i64().unwrap_or(0);
+
+    // The counts mean nothing until the controller has seen the object.
     if count("observedGeneration") <= 0 {
         return Some("status.observedGeneration is unset".to_owned());
     }
@@ -47,14 +54,16 @@ fn wrong_count(status: &Value, desired: i64, fields: &[&str]) -> Option<String> 
 
 fn unmet_condition(object: &Value) -> Option<String> {
     let conditions = items(&object["status"]["conditions"]);
-    let find = |name| Some((name, conditions.iter().find(|condition| condition["type"] == name)?));
-    let Some((name, condition)) = READY_CONDITIONS.into_iter().find_map(find) else {
-        return Some(format!("status.conditions has none of {}", READY_CONDITIONS.join(", ")));
-    };
-
-    let path = format!("status.conditions[{name}]");
-    differs(&format!("{path}.status"), &condition["status"], &json!("True"))
-        .or_else(|| outdated(&path, condition, object))
+    for name in READY_CONDITIONS {
+        if let Some(condition) = conditions.iter().find(|condition| condition["type"] == name) {
+            let path = format!("status.conditions[{name}]");
+            if condition["status"] != "True" {
+                return Some(mismatch(&format!("{path}.status"), &condition["status"], &json!("True")));
+            }
+            return outdated(&path, condition, object);
+        }
+    }
+    Some(format!("status.conditions has none of {}", READY_CONDITIONS.join(", ")))
 }
 
 /// Operators record the generation that they have seen in the status, or in each condition.
@@ -64,7 +73,7 @@ fn outdated(path: &str, part: &Value, object: &Value) -> Option<String> {
 }
 
 fn differs(path: &str, actual: &Value, expected: &Value) -> Option<String> {
-    (actual != expected).then(|| mismatch(path, actual, expected))
+    if actual == expected { None } else { Some(mismatch(path, actual, expected)) }
 }
 
 /// Returns why an object can never become ready. An object that is being deleted, and a pod that has an
@@ -72,22 +81,29 @@ fn differs(path: &str, actual: &Value, expected: &Value) -> Option<String> {
 pub(super) fn terminal_failure(object: &Value) -> Option<String> {
     let metadata = &object["metadata"];
     let status = &object["status"];
-    let is_failed = |condition: &&Value| condition["type"] == "Failed" && condition["status"] == "True";
+    if !metadata["deletionTimestamp"].is_null() {
+        return None;
+    }
+
     match built_in_kind(object) {
-        _ if !metadata["deletionTimestamp"].is_null() => None,
-        "Job" => items(&status["conditions"]).iter().find(is_failed).map(reason_and_message),
-        "Pod" if items(&metadata["ownerReferences"]).is_empty() => {
-            let phase = status["phase"].as_str().filter(|phase| matches!(*phase, "Succeeded" | "Failed"))?;
-            Some(format!("its phase is {phase}"))
-        }
+        "Job" => items(&status["conditions"])
+            .iter()
+            .find(|condition| condition["type"] == "Failed" && condition["status"] == "True")
+            .map(reason_and_message),
+        "Pod" if items(&metadata["ownerReferences"]).is_empty() => match text(&status["phase"]) {
+            phase @ ("Succeeded" | "Failed") => Some(format!("its phase is {phase}")),
+            _ => None,
+        },
         _ => None,
     }
 }
 
 /// Returns the kind of a built-in workload or core object, and an empty string for other objects.
 fn built_in_kind(object: &Value) -> &str {
-    let is_built_in = matches!(object["apiVersion"].as_str(), Some("v1" | "apps/v1" | "batch/v1"));
-    object["kind"].as_str().filter(|_| is_built_in).unwrap_or_default()
+    match text(&object["apiVersion"]) {
+        "v1" | "apps/v1" | "batch/v1" => text(&object["kind"]),
+        _ => "",
+    }
 }
 
 #[cfg(test)]

@@ -46,17 +46,41 @@ pub(super) struct Baseline<'a> {
 
 impl<'a> Baseline<'a> {
     pub(super) fn new(state: &'a State, rules: &'a IgnoreRules, written: BTreeSet<String>) -> Self {
-        let (random_keys, random_prefixes, unstable) = Default::default();
-        Self { state, rules, written, random_keys, random_prefixes, random_values: None, unstable }
+        Self {
+            state,
+            rules,
+            written,
+            random_keys: BTreeSet::new(),
+            random_prefixes: BTreeSet::new(),
+            random_values: None,
+            unstable: BTreeSet::new(),
+        }
     }
 
     /// Learns from the end state of another clean run which names and fields are random.
     pub(super) fn calibrate(&mut self, other: &State) {
         let resources = self.compared_resources(other);
-        let [ours, theirs] =
-            [self.state, other].map(|state| Snapshot::new(state, &resources, &state.generated, self.rules));
-        let ours = ours.keys();
-        let theirs = theirs.keys();
+        self.learn_random_names(other, &resources);
+
+        if self.random_values.is_none() {
+            let ours = Strings::new(self.state, &resources, self.rules);
+            let theirs = Strings::new(other, &resources, self.rules);
+            self.random_values = Some(RandomValues::learn(&ours, &theirs));
+        }
+
+        // Both runs are clean, so no perturbation can be blamed for what still differs.
+        let mut differences = self.snapshot_differences(other);
+        differences.extend(self.history_differences(other, Caches::Current));
+        self.unstable.extend(differences.iter().map(Difference::location));
+    }
+
+    /// Treats a name as random if the other clean run lacks it, and has another name of the same resource instead.
+    fn learn_random_names(&mut self, other: &State, resources: &BTreeSet<&str>) {
+        let our_snapshot = Snapshot::new(self.state, resources, &self.state.generated, self.rules);
+        let their_snapshot = Snapshot::new(other, resources, &other.generated, self.rules);
+        let ours = our_snapshot.keys();
+        let theirs = their_snapshot.keys();
+
         for key in ours.difference(&theirs) {
             let counterparts = theirs.difference(&ours).filter(|other| other.resource == key.resource);
             if let Some(prefix) = counterparts.map(|other| common_prefix(&key.name, &other.name)).max() {
@@ -64,27 +88,32 @@ impl<'a> Baseline<'a> {
                 self.random_prefixes.insert((key.resource.clone(), prefix.to_owned()));
             }
         }
-
-        let strings = |state| Strings::new(state, &resources, self.rules);
-        self.random_values.get_or_insert_with(|| RandomValues::learn(&strings(self.state), &strings(other)));
-
-        let mut differences = self.snapshot_differences(other);
-        differences.extend(self.history_differences(other, Caches::Current));
-        self.unstable.extend(differences.iter().map(Difference::location));
     }
 
     /// Returns the differences of a perturbed run's end state, most important first.
     pub(super) fn differences(&self, actual: &State, caches: Caches) -> Vec<Difference> {
         let mut differences = self.snapshot_differences(actual);
-        // Both runs have the same seed, so a PVC that was created before the perturbation has the same UID.
-        let claims = self.state.entries(CLAIMS).filter(|_| !self.rules.ignores_resource(CLAIMS));
-        let claims = claims.map(|(key, claim)| (key.clone(), claim["metadata"]["uid"].to_string()));
-        let deleted = claims.filter(|claim| actual.deleted_claims.contains(claim));
-        differences.extend(deleted.map(|(key, _)| Difference::DeletedClaim(key)));
+        if !self.rules.ignores_resource(CLAIMS) {
+            differences.extend(self.deleted_claims(actual));
+        }
         differences.extend(self.history_differences(actual, caches));
+
         differences.retain(|difference| !self.unstable.contains(&difference.location()));
         differences.sort();
         differences.dedup();
+        differences
+    }
+
+    /// Returns the PVCs that the clean run keeps and `actual` has deleted.
+    fn deleted_claims(&self, actual: &State) -> Vec<Difference> {
+        let mut differences = Vec::new();
+        for (key, claim) in self.state.entries(CLAIMS) {
+            // Both runs have the same seed, so a PVC that was created before the perturbation has the same UID.
+            let uid = claim["metadata"]["uid"].to_string();
+            if actual.deleted_claims.contains(&(key.clone(), uid)) {
+                differences.push(Difference::DeletedClaim(key.clone()));
+            }
+        }
         differences
     }
 
@@ -131,20 +160,24 @@ impl<'a> Baseline<'a> {
     where
         'a: 's,
     {
-        let is_compared = |resource: &&str| {
-            !self.rules.ignores_resource(resource)
-                && (!DERIVED_RESOURCES.contains(resource) || self.written.contains(*resource))
-        };
-        self.state.changed.iter().chain(&other.changed).map(String::as_str).filter(is_compared).collect()
+        let changed = self.state.changed.iter().chain(&other.changed);
+        changed.map(String::as_str).filter(|resource| self.is_compared(resource)).collect()
+    }
+
+    fn is_compared(&self, resource: &str) -> bool {
+        !self.rules.ignores_resource(resource)
+            && (!DERIVED_RESOURCES.contains(&resource) || self.written.contains(resource))
     }
 
     /// Normalizes a state, treating the operator's random names like generated ones.
     fn snapshot(&self, state: &State, resources: &BTreeSet<&str>) -> Snapshot {
         let mut generated = state.generated.clone();
         for (resource, prefix) in &self.random_prefixes {
+            // A fixed name may have the same prefix as the random ones, and must stay distinct from them.
             let clean =
                 self.state.entries(resource).map(|(key, _)| normalize_key(key, &self.state.generated));
-            let stable = BTreeSet::from_iter(clean.filter(|key| !self.random_keys.contains(key)));
+            let stable: BTreeSet<_> = clean.filter(|key| !self.random_keys.contains(key)).collect();
+
             for (key, _) in state.entries(resource) {
                 let normalized = normalize_key(key, &state.generated);
                 if normalized.name.starts_with(prefix) && !stable.contains(&normalized) {

@@ -63,10 +63,13 @@ pub(super) fn run_paused(runner: &Runner<'_>, clean: &Outcome, report: &mut Repo
         return Ok(Vec::new());
     }
 
-    paused[0].pause_log.unsettled.iter().for_each(|note| report.add_note(note));
+    for note in &paused[0].pause_log.unsettled {
+        report.add_note(note);
+    }
     Ok(paused)
 }
 
+/// Returns the pace at which to repeat a failed clean run, or `None` if the clock cannot be the cause.
 fn retry_pace(pace: Pace, symptom: Option<Symptom>) -> Option<Pace> {
     match (pace, symptom?) {
         (Pace::Paused, Symptom::ScenarioFailed | Symptom::OperatorPanicked) => Some(FALLBACK_PACE),

@@ -8,7 +8,7 @@ use super::State;
 use super::fields::IgnoreRules;
 use super::lifecycle::without_orphans;
 use super::snapshot::{Difference, normalize_key};
-use super::state::{ObjectKey, Transition, uid};
+use super::state::{ObjectKey, StepMark, Transition, uid};
 use crate::testing::readiness::is_ready;
 
 const PODS: &str = "pods";
@@ -37,15 +37,19 @@ struct Count {
 impl Disruptions {
     pub(super) fn new(state: &State, rules: &IgnoreRules) -> Self {
         let changed = state.changed.iter().map(String::as_str);
-        let resources = BTreeSet::from_iter(changed.filter(|resource| !rules.ignores_resource(resource)));
+        let resources: BTreeSet<_> = changed.filter(|resource| !rules.ignores_resource(resource)).collect();
         let transitions = without_orphans(state.transitions(&resources));
 
         let mut disruptions = Self::default();
-        for transition in transitions.iter().filter(|transition| transition.key.resource != PODS) {
-            disruptions.record_workload(state, transition, rules);
+        let mut pods = Vec::new();
+        for transition in &transitions {
+            if transition.key.resource == PODS {
+                pods.push(transition);
+            } else {
+                disruptions.record_workload(state, transition, rules);
+            }
         }
 
-        let pods = Vec::from_iter(transitions.iter().filter(|transition| transition.key.resource == PODS));
         disruptions.record_pods(state, &pods);
         disruptions
     }
@@ -53,29 +57,38 @@ impl Disruptions {
     /// Returns the events that `actual` has more often. Objects that the clean run lacks may have random names,
     /// and are left out.
     pub(super) fn excess(&self, clean: &State, actual: &Self) -> Vec<Difference> {
-        let compare = |(key @ (event, object), count): (&(&'static str, ObjectKey), &Count)| {
-            let untouched = clean.value(object).map(|_| 0);
-            let expected = self.counts.get(key).map(|count| count.all).or(untouched)?;
-            let is_excess = count.all - count.harmless > expected;
-            is_excess.then(|| Difference::Count {
-                object: object.clone(),
-                event,
-                expected,
-                actual: count.all,
-            })
-        };
-        actual.counts.iter().filter_map(compare).collect()
+        let mut differences = Vec::new();
+        for (key, count) in &actual.counts {
+            let (event, object) = key;
+            let expected = match self.counts.get(key) {
+                Some(clean_count) => clean_count.all,
+                None if clean.value(object).is_some() => 0,
+                None => continue,
+            };
+
+            if count.all - count.harmless > expected {
+                let object = object.clone();
+                differences.push(Difference::Count { object, event, expected, actual: count.all });
+            }
+        }
+        differences
     }
 
     /// Returns the workloads of which `actual` took more pods down at once during the same step.
     pub(super) fn shortages(&self, actual: &Self) -> Vec<Difference> {
-        let compare = |(key, &actual): (&(ObjectKey, usize), &usize)| {
-            let expected = *self.fewest_ready.get(key)?;
-            (actual < expected).then(|| Difference::Unavailable { pods: key.0.clone(), expected, actual })
-        };
-        actual.fewest_ready.iter().filter_map(compare).collect()
+        let mut differences = Vec::new();
+        for (key, &ready) in &actual.fewest_ready {
+            if let Some(&expected) = self.fewest_ready.get(key)
+                && ready < expected
+            {
+                let (pods, _step) = key;
+                differences.push(Difference::Unavailable { pods: pods.clone(), expected, actual: ready });
+            }
+        }
+        differences
     }
 
+    /// Returns a count, which starts at zero. Even a zero matters: it tells `excess` that the run has the object.
     fn count(&mut self, event: &'static str, object: ObjectKey) -> &mut Count {
         self.counts.entry((event, object)).or_default()
     }
@@ -85,14 +98,20 @@ impl Disruptions {
         let key = normalize_key(transition.key, &state.generated);
 
         if key.resource == JOBS {
-            self.count(RUNS, key).all += usize::from(transition.old.is_none());
+            let runs = self.count(RUNS, key);
+            if transition.old.is_none() {
+                runs.all += 1;
+            }
         } else if !rules.ignores_field(&key.resource, "spec.template") {
-            self.count(ROLLOUTS, key).all +=
-                usize::from(transition.old.is_some_and(|old| is_rollout(old, new)));
+            let rollouts = self.count(ROLLOUTS, key);
+            if transition.old.is_some_and(|old| is_rollout(old, new)) {
+                rollouts.all += 1;
+            }
         }
     }
 
     fn record_pods(&mut self, state: &State, transitions: &[&Transition<'_>]) {
+        // The transitions are replayed, to know which other pods were ready at each deletion.
         let mut pods = initial_pods(state, transitions);
         for (key, pod) in &pods {
             self.count(DELETIONS, workload(state, key, pod));
@@ -108,7 +127,9 @@ impl Disruptions {
             }
 
             count.all += 1;
-            count.harmless += usize::from(has_finished(pod) || is_surplus(state, transitions, index));
+            if has_finished(pod) || is_surplus(state, transitions, index) {
+                count.harmless += 1;
+            }
 
             // The pods that go in a step that deletes are the scenario's choice.
             if is_ready(pod) && !transition.step.is_deletion {
@@ -128,7 +149,7 @@ pub(super) fn is_rollout(old: &Value, new: &Value) -> bool {
 
 /// Returns the pods as they were before the transitions.
 fn initial_pods<'a>(state: &'a State, transitions: &[&Transition<'a>]) -> BTreeMap<&'a ObjectKey, &'a Value> {
-    let mut pods = BTreeMap::from_iter(state.entries(PODS));
+    let mut pods: BTreeMap<_, _> = state.entries(PODS).collect();
     for transition in transitions.iter().rev() {
         set_pod(&mut pods, transition.key, transition.old);
     }
@@ -170,10 +191,21 @@ fn is_surplus(state: &State, transitions: &[&Transition<'_>], index: usize) -> b
     let Some(pod) = deletion.old.filter(|pod| pod["status"]["phase"] != "Running") else { return false };
     let key = workload(state, deletion.key, pod);
 
-    let is_creation = |other: &&&Transition<'_>| other.old.is_none() && other.step == deletion.step;
-    let mut earlier = transitions[..index].iter().filter(is_creation);
-    let mut later = transitions[index..].iter().filter(is_creation);
+    let (earlier, later) = transitions.split_at(index);
+    let is_new = earlier
+        .iter()
+        .any(|other| created_during(other, deletion.step).is_some_and(|new| uid(new) == uid(pod)));
+    if !is_new {
+        return false;
+    }
 
-    earlier.any(|other| other.new.is_some_and(|new| uid(new) == uid(pod)))
-        && !later.any(|other| other.new.is_some_and(|new| workload(state, other.key, new) == key))
+    let is_replaced = later.iter().any(|other| {
+        created_during(other, deletion.step).is_some_and(|new| workload(state, other.key, new) == key)
+    });
+    !is_replaced
+}
+
+/// Returns the new object, if the transition is a creation during `step`.
+fn created_during<'a>(transition: &Transition<'a>, step: StepMark) -> Option<&'a Value> {
+    if transition.old.is_none() && transition.step == step { transition.new } else { None }
 }

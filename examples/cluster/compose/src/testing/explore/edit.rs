@@ -16,16 +16,15 @@ const ANNOTATION: &str = "explore.kubernetes.io/edited";
 impl Proxy {
     /// Whether a request writes back a copy of someone else's object. The operator may overwrite its own.
     pub(super) fn updates_foreign_object(&self, info: &RequestInfo, object: &ObjectKey, body: &[u8]) -> bool {
-        let is_creation = |write: &Write| write.status == StatusCode::CREATED && write.object == *object;
-        let is_copy =
-            || serde_json::from_slice::<Value>(body).is_ok_and(|copy| copy["metadata"]["uid"].is_string());
-
-        info.verb == Verb::Update
-            && info.subresource.is_empty()
-            && is_copy()
-            && !self.recorder.trace().writes().any(|(_, write)| is_creation(write))
+        info.verb == Verb::Update && info.subresource.is_empty() && has_uid(body) && !self.has_created(object)
     }
 
+    fn has_created(&self, object: &ObjectKey) -> bool {
+        let trace = self.recorder.trace();
+        trace.writes().any(|(_, write)| write.status == StatusCode::CREATED && write.object == *object)
+    }
+
+    /// Adds the annotation directly in the store.
     pub(super) async fn annotate(&self, object: &ObjectKey) -> Result<(), Failure> {
         let Some(stored) = self.store.get(object.store_key()).await? else { return Ok(()) };
         let mut value: Value = serde_json::from_slice(&stored.value)?;
@@ -50,6 +49,11 @@ impl Proxy {
             self.recorder.fail(Symptom::LostUpdate, &text);
         }
     }
+}
+
+/// Whether a request body has a UID, and so is a copy of an object that was read from the server.
+fn has_uid(body: &[u8]) -> bool {
+    serde_json::from_slice::<Value>(body).is_ok_and(|object| object["metadata"]["uid"].is_string())
 }
 
 fn has_annotation(object: &[u8]) -> bool {

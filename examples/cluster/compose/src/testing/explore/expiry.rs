@@ -24,7 +24,9 @@ impl Proxy {
     pub(super) async fn refuse_expired(&self, info: &RequestInfo, uri: &Uri) -> Option<Response<Body>> {
         let resource = qualified_resource(&info.group, &info.resource);
         let oldest = *self.state.lock().oldest_versions.get(&resource)?;
-        required_version(&info.verb, uri).filter(|version| *version < oldest)?;
+        if required_version(&info.verb, uri).is_none_or(|version| version >= oldest) {
+            return None;
+        }
 
         sleep(ERROR_DELAY).await;
         if info.verb == Verb::List {
@@ -51,7 +53,12 @@ fn required_version(verb: &Verb, uri: &Uri) -> Option<Revision> {
         Verb::List => query.text("resourceVersionMatch") == "Exact",
         _ => false,
     };
-    query.text("resourceVersion").parse().ok().filter(|version| is_exact && *version != 0)
+    if !is_exact {
+        return None;
+    }
+
+    // Version 0 means any version.
+    query.text("resourceVersion").parse().ok().filter(|version| *version != 0)
 }
 
 #[cfg(test)]

@@ -246,10 +246,14 @@ impl Explorer {
     pub fn replay(self, perturbation: impl Into<String>) -> Self {
         let text: String = perturbation.into();
         let lines = text.split(',').map(str::trim);
-        let seed = lines.clone().find_map(|line| line.split_once(" seed=")?.1.parse().ok());
+        let seed = lines.clone().find_map(|line| {
+            let (_, seed) = line.split_once(" seed=")?;
+            seed.parse::<u64>().ok()
+        });
 
-        let suffix = seed.map(|seed| format!(" seed={seed}")).unwrap_or_default();
-        let perturbations = Vec::from_iter(lines.map(|line| line.trim_suffix(&suffix)));
+        // A line with another seed keeps its suffix, so that `run` rejects it.
+        let suffix = seed.map_or_default(|seed| format!(" seed={seed}"));
+        let perturbations: Vec<_> = lines.map(|line| line.trim_suffix(&suffix)).collect();
         Self { replay: Some(perturbations.join(",")), seed, ..self }
     }
 

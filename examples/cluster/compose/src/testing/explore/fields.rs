@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::generated::GeneratedValues;
 use super::state::is_resource;
+use crate::testing::report::shorten;
 
 /// The maximum number of characters of a value in a report.
 const MAX_VALUE_CHARS: usize = 60;
@@ -43,15 +44,22 @@ const VOLATILE_FIELDS: [(&str, &str); 26] = [
 
 /// The resources and fields that the user excluded from the comparison.
 #[derive(Debug, Default)]
-pub(super) struct IgnoreRules(Vec<(String, String)>);
+pub(super) struct IgnoreRules(Vec<IgnoreRule>);
+
+#[derive(Debug)]
+struct IgnoreRule {
+    resource: String,
+    /// The field, or an empty string for the whole object.
+    path: String,
+}
 
 impl IgnoreRules {
     pub(super) fn add(&mut self, resource: &str, path: &str) {
-        self.0.push((resource.to_owned(), path.to_owned()));
+        self.0.push(IgnoreRule { resource: resource.to_owned(), path: path.to_owned() });
     }
 
     pub(super) fn resources(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().map(|(resource, _)| resource.as_str())
+        self.0.iter().map(|rule| rule.resource.as_str())
     }
 
     pub(super) fn ignores_resource(&self, resource: &str) -> bool {
@@ -65,8 +73,8 @@ impl IgnoreRules {
     /// Returns the user's and the built-in ignored paths of a resource.
     fn paths(&self, resource: &str) -> Vec<&str> {
         let built_in = VOLATILE_FIELDS.iter().filter(|(name, _)| *name == "*" || *name == resource);
-        let custom = self.0.iter().filter(|(name, _)| is_resource(name, resource));
-        built_in.map(|(_, path)| *path).chain(custom.map(|(_, path)| path.as_str())).collect()
+        let custom = self.0.iter().filter(|rule| is_resource(&rule.resource, resource));
+        built_in.map(|(_, path)| *path).chain(custom.map(|rule| rule.path.as_str())).collect()
     }
 }
 
@@ -76,6 +84,18 @@ impl IgnoreRules {
 pub(super) struct Fields(BTreeMap<String, Vec<String>>);
 
 impl Fields {
+    /// Returns the fields of a single object.
+    pub(super) fn of(
+        resource: &str,
+        object: &Value,
+        generated: &GeneratedValues,
+        rules: &IgnoreRules,
+    ) -> Self {
+        let mut fields = Self::default();
+        fields.add(resource, object, generated, rules);
+        fields
+    }
+
     pub(super) fn add(
         &mut self,
         resource: &str,
@@ -85,7 +105,9 @@ impl Fields {
     ) {
         let generation = &object["metadata"]["generation"];
         Flattener { fields: self, ignored: rules.paths(resource), generated, generation }.visit("", object);
-        self.0.values_mut().for_each(|values| values.sort());
+        for values in self.0.values_mut() {
+            values.sort();
+        }
     }
 
     /// Returns the paths whose values differ.
@@ -96,8 +118,10 @@ impl Fields {
 
     /// Returns each path with those of its values that are strings.
     pub(super) fn strings(&self) -> impl Iterator<Item = (&str, BTreeSet<String>)> {
-        let unquote = |value: &String| Some(value.strip_circumfix('"', '"')?.to_owned());
-        self.0.iter().map(move |(path, values)| (path.as_str(), values.iter().filter_map(unquote).collect()))
+        self.0.iter().map(|(path, values)| {
+            let unquoted = values.iter().filter_map(|value| value.strip_circumfix('"', '"'));
+            (path.as_str(), unquoted.map(str::to_owned).collect())
+        })
     }
 
     pub(super) fn values(&self, path: &str) -> Option<&[String]> {
@@ -106,10 +130,9 @@ impl Fields {
 
     /// Formats the values at `path` for a report.
     pub(super) fn display(&self, path: &str) -> String {
-        let text = self.0.get(path).map_or_else(|| "unset".to_owned(), |values| values.join(", "));
-        match text.char_indices().nth(MAX_VALUE_CHARS) {
-            Some((end, _)) => format!("{}...", &text[..end]),
-            None => text,
+        match self.0.get(path) {
+            Some(values) => shorten(&values.join(", "), MAX_VALUE_CHARS),
+            None => "unset".to_owned(),
         }
     }
 }
@@ -129,11 +152,13 @@ impl Flattener<'_> {
         match value {
             Value::Null => {}
             Value::Object(members) => {
-                members.iter().for_each(|(key, member)| self.visit_member(path, key, member))
+                for (key, member) in members {
+                    self.visit_member(path, key, member);
+                }
             }
             Value::Array(items) => {
                 for item in items {
-                    let key = item["type"].as_str().filter(|_| path.ends_with("conditions"));
+                    let key = if path.ends_with("conditions") { item["type"].as_str() } else { None };
                     self.visit(&format!("{path}[{}]", key.unwrap_or_default()), item);
                 }
             }

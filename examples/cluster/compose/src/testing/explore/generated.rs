@@ -43,11 +43,13 @@ impl GeneratedValues {
         let name = text("/metadata/name");
         let length = text("/metadata/generateName").len().min(MAX_PREFIX_LENGTH);
         // The pods of a StatefulSet have a `generateName` too, but their names end in an ordinal.
-        if let Some(prefix) =
-            name.get(..length).filter(|_| length > 0 && name.len() == length + SUFFIX_LENGTH)
+        if length > 0
+            && name.len() == length + SUFFIX_LENGTH
+            && let Some(prefix) = name.get(..length)
         {
             self.insert(name, self.replace(prefix) + "*");
         }
+
         for address in ADDRESS_FIELDS.map(text) {
             if address.parse::<std::net::IpAddr>().is_ok() {
                 self.insert(address, "<ip>".to_owned());
@@ -72,21 +74,29 @@ impl GeneratedValues {
 
     /// Returns the length and the placeholder of the longest generated value at the start of `text`.
     fn match_prefix(&self, text: &str) -> Option<(usize, &str)> {
-        let is_whole = |value: &str| {
-            !value.is_empty()
-                && text.strip_prefix(value).is_some_and(|rest| !rest.starts_with(char::is_alphanumeric))
-        };
-        if let Some((value, placeholder)) = self.placeholders.iter().rev().find(|(value, _)| is_whole(value))
-        {
+        // A value sorts after its prefixes, so the first match in reverse order is the longest.
+        let learned = self.placeholders.iter().rfind(|(value, _)| starts_with_word(text, value));
+        if let Some((value, placeholder)) = learned {
             return Some((value.len(), placeholder));
         }
+
         let (pattern, placeholder) = PATTERNS.into_iter().find(|(pattern, placeholder)| {
             starts_with_pattern(text, pattern) && !(self.keeps_uuids && *placeholder == UID)
         })?;
-        // A timestamp continues with fractional seconds and an offset.
-        let is_suffix = |byte: &u8| placeholder == TIME && b"0123456789.:+-Z".contains(byte);
-        Some((pattern.len() + text.bytes().skip(pattern.len()).take_while(is_suffix).count(), placeholder))
+
+        let mut length = pattern.len();
+        if placeholder == TIME {
+            // A timestamp continues with fractional seconds and an offset.
+            let rest = text.bytes().skip(length);
+            length += rest.take_while(|byte| b"0123456789.:+-Z".contains(byte)).count();
+        }
+        Some((length, placeholder))
     }
+}
+
+/// Whether `text` starts with `word`, and no letter or digit follows it.
+fn starts_with_word(text: &str, word: &str) -> bool {
+    !word.is_empty() && text.strip_prefix(word).is_some_and(|rest| !rest.starts_with(char::is_alphanumeric))
 }
 
 fn starts_with_pattern(text: &str, pattern: &str) -> bool {

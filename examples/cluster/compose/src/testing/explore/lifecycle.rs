@@ -43,54 +43,84 @@ impl Lifecycles {
 
         for transition in transitions {
             let key = normalize_key(transition.key, &state.generated);
-            let existing = Lifecycle { live: transition.old.iter().len(), ..Lifecycle::default() };
-            lifecycles.entry(key).or_insert(existing).record(transition.old, transition.new);
+            let initial =
+                if transition.old.is_some() { Lifecycle::PREEXISTING } else { Lifecycle::default() };
+            lifecycles.entry(key).or_insert(initial).record(transition.old, transition.new);
         }
         Self(lifecycles)
     }
 
     /// Compares a run with the clean run, whose lifecycles these are and whose end state is `clean`.
     pub(super) fn differences(&self, clean: &State, actual: &Self, caches: Caches) -> Vec<Difference> {
-        let keys = BTreeSet::from_iter(self.0.keys().chain(actual.0.keys()));
-        let compare = |key: &ObjectKey| {
-            let untouched = clean.value(key).map(|_| Lifecycle { live: 1, ..Lifecycle::default() });
-            let expected = self.0.get(key).copied().or(untouched)?;
-            expected.difference(key, actual.0.get(key).copied().unwrap_or_default(), caches)
-        };
-        keys.into_iter().filter_map(compare).collect()
+        let keys: BTreeSet<_> = self.0.keys().chain(actual.0.keys()).collect();
+
+        let mut differences = Vec::new();
+        for key in keys {
+            let expected = match self.0.get(key) {
+                Some(lifecycle) => *lifecycle,
+                None if clean.value(key).is_some() => Lifecycle::PREEXISTING,
+                None => continue,
+            };
+
+            let lifecycle = actual.0.get(key).copied().unwrap_or_default();
+            if let Some(difference) = expected.difference(key, lifecycle, caches) {
+                differences.push(difference);
+            }
+        }
+        differences
     }
 }
 
 impl Lifecycle {
+    /// An object that existed before the operator started, and has not changed yet.
+    const PREEXISTING: Self = Self { live: 1, deletions: 0, outages: 0, rollouts: 0 };
+
     fn record(&mut self, old: Option<&Value>, new: Option<&Value>) {
         match (old, new) {
             (None, _) => self.live += 1,
             (_, None) => {
                 self.live = self.live.saturating_sub(1);
                 self.deletions += 1;
-                self.outages += usize::from(self.live == 0);
+                if self.live == 0 {
+                    self.outages += 1;
+                }
             }
-            (Some(old), Some(new)) => {
-                self.rollouts += usize::from(is_rollout(old, new));
-            }
+            (Some(old), Some(new)) if is_rollout(old, new) => self.rollouts += 1,
+            (Some(_), Some(_)) => {}
         }
     }
 
     fn difference(self, key: &ObjectKey, other: Self, caches: Caches) -> Option<Difference> {
-        let count =
-            |event, expected, actual| Difference::Count { object: key.clone(), event, expected, actual };
-        let is_skipped = |expected, actual| actual < expected && (actual == 0 || caches == Caches::Current);
-        let is_repeated = other.outages > self.outages && other.deletions > self.deletions;
-
+        // With a stale cache, even a correct operator may skip or repeat a temporary object.
         if self.live == 0 && caches != Caches::Current {
-            None
-        } else if is_repeated || is_skipped(self.deletions, other.deletions) {
-            Some(count("deletions", self.deletions, other.deletions))
-        } else {
-            is_skipped(self.rollouts, other.rollouts)
-                .then(|| count("rollouts", self.rollouts, other.rollouts))
+            return None;
         }
+
+        let is_repeated = other.outages > self.outages && other.deletions > self.deletions;
+        if is_repeated || is_skipped(self.deletions, other.deletions, caches) {
+            return Some(Difference::Count {
+                object: key.clone(),
+                event: "deletions",
+                expected: self.deletions,
+                actual: other.deletions,
+            });
+        }
+
+        if is_skipped(self.rollouts, other.rollouts, caches) {
+            return Some(Difference::Count {
+                object: key.clone(),
+                event: "rollouts",
+                expected: self.rollouts,
+                actual: other.rollouts,
+            });
+        }
+        None
     }
+}
+
+/// Whether an event happened too rarely. With a stale cache steps may be merged, but one event must remain.
+fn is_skipped(expected: usize, actual: usize, caches: Caches) -> bool {
+    actual < expected && (actual == 0 || caches == Caches::Current)
 }
 
 /// Leaves out the dependents that were created for a deleted owner. Any operator with a cache may create them, and
@@ -105,8 +135,9 @@ pub(super) fn without_orphans(mut transitions: Vec<Transition<'_>>) -> Vec<Trans
             deleted.insert(uid(object));
         }
 
-        let is_gone = |owner| deleted.contains(owner) || orphans.contains(owner);
-        if transition.old.is_none() && owner_uids(object).any(is_gone) {
+        if transition.old.is_none()
+            && owner_uids(object).any(|owner| deleted.contains(owner) || orphans.contains(owner))
+        {
             orphans.insert(uid(object));
         }
         !orphans.contains(uid(object))

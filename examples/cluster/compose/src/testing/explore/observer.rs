@@ -47,7 +47,10 @@ impl Observer<'_> {
         while let Some(response) = changes.next().await {
             let events = response.map_err(Error::for_component("store"))?.events;
             for transaction in events.chunk_by(|a, b| a.kv.mod_revision == b.kv.mod_revision) {
-                transaction.iter().for_each(|event| self.apply(event));
+                // No client can see a part of a transaction, so the invariants are checked only after all of it.
+                for event in transaction {
+                    self.apply(event);
+                }
                 self.check_invariants()?;
                 self.check_test_case(transaction[0].kv.mod_revision);
             }
@@ -57,7 +60,11 @@ impl Observer<'_> {
 
     fn apply(&self, event: &Event) {
         let Some(key) = ObjectKey::from_store_key(&event.kv.key) else { return };
-        let json = (event.kind == EventKind::Put).then(|| event.kv.value.clone());
+        let json = match event.kind {
+            EventKind::Put => Some(event.kv.value.clone()),
+            EventKind::Delete => None,
+        };
+
         let old = self.state.borrow_mut().apply(&key, json);
         if let Some(summary) = self.summarize(&key, old.as_ref().map(|old| old.value())) {
             self.recorder.record(Entry::Change(Change {
@@ -72,22 +79,29 @@ impl Observer<'_> {
     fn summarize(&self, key: &ObjectKey, old: Option<&Value>) -> Option<String> {
         let state = self.state.borrow();
         let rules = &self.explorer.ignored;
-        let objects = match (old, state.value(key)) {
-            _ if rules.ignores_resource(&key.resource) => return None,
-            (Some(object), _) | (_, Some(object)) if state.is_scheduled(object) => return None,
-            (None, _) => return Some("created".to_owned()),
-            (_, None) => return Some("deleted".to_owned()),
-            (Some(old), Some(new)) => [old, new],
-        };
-        let [old, new] = objects.map(|object| {
-            let mut fields = Fields::default();
-            fields.add(&key.resource, object, &state.generated, rules);
-            fields
-        });
-        let is_hidden_rollout =
-            || is_rollout(objects[0], objects[1]) && !rules.ignores_field(&key.resource, "spec.template");
-        summarize_update(&old, &new)
-            .or_else(|| is_hidden_rollout().then(|| "spec.template: another order or time".to_owned()))
+        if rules.ignores_resource(&key.resource) {
+            return None;
+        }
+
+        let new = state.value(key);
+        if old.is_some_and(|old| state.is_scheduled(old)) || new.is_some_and(|new| state.is_scheduled(new)) {
+            return None;
+        }
+
+        let Some(old) = old else { return Some("created".to_owned()) };
+        let Some(new) = new else { return Some("deleted".to_owned()) };
+
+        let old_fields = Fields::of(&key.resource, old, &state.generated, rules);
+        let new_fields = Fields::of(&key.resource, new, &state.generated, rules);
+        if let Some(summary) = summarize_update(&old_fields, &new_fields) {
+            return Some(summary);
+        }
+
+        // The compared fields hide timestamps and the order of lists, but a change of either restarts the pods.
+        if is_rollout(old, new) && !rules.ignores_field(&key.resource, "spec.template") {
+            return Some("spec.template: another order or time".to_owned());
+        }
+        None
     }
 
     fn check_test_case(&self, revision: Revision) {
@@ -104,34 +118,58 @@ impl Observer<'_> {
 
     fn check_invariants(&self) -> Result<()> {
         for (name, holds) in &self.explorer.invariants {
-            let failed = |error| Error::Invalid(format!("cannot evaluate the invariant {name:?}: {error}"));
             let state = self.state.borrow();
             let mut verdict = holds(&state);
+            // A resource name is resolved only after its first use, which may have missed objects.
             while state.aliases.resolve(&self.api.kinds()) {
                 verdict = holds(&state);
             }
 
-            if !verdict.map_err(failed)? {
-                self.recorder.fail(Symptom::BrokenInvariant, name);
+            match verdict {
+                Ok(true) => {}
+                Ok(false) => self.recorder.fail(Symptom::BrokenInvariant, name),
+                Err(error) => {
+                    return Err(Error::Invalid(format!("cannot evaluate the invariant {name:?}: {error}")));
+                }
             }
         }
         Ok(())
     }
 }
 
+/// Lists the most informative fields that an update changed. Returns `None` if it changed none.
 fn summarize_update(old: &Fields, new: &Fields) -> Option<String> {
-    let mut paths = Vec::from_iter(old.differing_paths(new));
+    let mut paths: Vec<_> = old.differing_paths(new).into_iter().collect();
+    if paths.is_empty() {
+        return None;
+    }
     if paths.contains(&"metadata.deletionTimestamp") {
         return Some("terminating".to_owned());
     }
-    // Times, addresses and the details of conditions say least about a change.
-    let is_detail = |path: &str| path.contains("conditions[") && !path.ends_with("].status");
-    let is_placeholder = |path: &str| ["<time>", "<ip>"].contains(&new.display(path).trim_matches('"'));
-    paths.sort_by_key(|path| {
-        (is_detail(path) || is_placeholder(path), path.contains("conditions["), !path.contains("[Ready]"))
-    });
-    let shown = paths.iter().take(MAX_SUMMARY_FIELDS).map(|path| format!("{path}={}", new.display(path)));
-    let hidden = paths.len().saturating_sub(MAX_SUMMARY_FIELDS);
-    let parts = Vec::from_iter(shown.chain((hidden > 0).then(|| format!("and {hidden} more"))));
-    (!parts.is_empty()).then(|| parts.join(" "))
+
+    paths.sort_by_key(|path| FieldRank::new(path, new));
+    let shown = paths.iter().take(MAX_SUMMARY_FIELDS);
+    let mut parts: Vec<_> = shown.map(|path| format!("{path}={}", new.display(path))).collect();
+    if paths.len() > MAX_SUMMARY_FIELDS {
+        parts.push(format!("and {} more", paths.len() - MAX_SUMMARY_FIELDS));
+    }
+    Some(parts.join(" "))
+}
+
+/// The position of a changed field in a summary. Each flag moves it back, the first one furthest.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct FieldRank {
+    /// Times, addresses and the details of conditions say least about a change.
+    is_minor: bool,
+    is_condition: bool,
+    is_other_than_ready: bool,
+}
+
+impl FieldRank {
+    fn new(path: &str, fields: &Fields) -> Self {
+        let is_condition = path.contains("conditions[");
+        let is_detail = is_condition && !path.ends_with("].status");
+        let is_minor = is_detail || matches!(fields.display(path).trim_matches('"'), "<time>" | "<ip>");
+        Self { is_minor, is_condition, is_other_than_ready: !path.contains("[Ready]") }
+    }
 }

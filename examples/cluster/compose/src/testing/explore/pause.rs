@@ -73,9 +73,10 @@ impl Run<'_> {
     /// Adds the differences from the clean run, because the waits of a function cannot name what they lack.
     pub(super) fn scenario_failure(&self, message: &str) -> Violation {
         let mut violation = Violation::new(Symptom::ScenarioFailed, message);
-        let reference = self.reference.filter(|_| !self.proxy.is_program);
 
-        if let Some(reference) = reference {
+        if !self.proxy.is_program
+            && let Some(reference) = self.reference
+        {
             let state = self.current_state();
             let expected = reference.after_step(state.step.number);
             let differences = expected.baseline.differences(&state, self.proxy.perturbation.caches());
@@ -120,11 +121,11 @@ impl Run<'_> {
             Pauses::From(first) if first <= step.number => self.record_checkpoint(step).await,
             Pauses::Never | Pauses::From(_) => Ok(()),
             Pauses::OncePerturbed | Pauses::OnceRecovered => {
-                let compared = self.compare_before(step, fault).await;
-                compared.map_err(|violation| {
+                if let Err(violation) = self.compare_before(step, fault).await {
                     self.pause_log.borrow_mut().failed_step = Some(step.clone());
-                    violation.before(step)
-                })
+                    return Err(violation.before(step));
+                }
+                Ok(())
             }
         }
     }

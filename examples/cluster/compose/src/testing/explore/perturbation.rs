@@ -100,6 +100,14 @@ pub(super) struct EventId {
     pub(super) number: usize,
 }
 
+impl EventId {
+    /// Parses `RESOURCE:NUMBER`.
+    fn parse(text: &str) -> Option<Self> {
+        let (resource, number) = text.split_once(':')?;
+        Some(Self { resource: resource.to_owned(), number: number.parse().ok()? })
+    }
+}
+
 /// A request, by its position among those of one [operation]. Unlike the position among all requests, this
 /// rarely depends on timing.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -233,10 +241,6 @@ impl Perturbation {
 
     /// Parses the output of `Display`.
     pub(super) fn parse(text: &str) -> Option<Self> {
-        let event = |text: &str| {
-            let (resource, number) = text.split_once(':')?;
-            Some(EventId { resource: resource.to_owned(), number: number.parse().ok()? })
-        };
         Some(match text.split_once('@').unwrap_or((text, "")) {
             ("clean", "") => Self::Clean,
             ("seed", seed) => Self::Reseed(seed.parse().ok()?),
@@ -253,11 +257,11 @@ impl Perturbation {
             }
             ("crash", write) => Self::Crash(write.parse().ok()?),
             ("lost", write) => Self::LostResponse(write.parse().ok()?),
-            ("disconnect", id) => Self::Disconnect(event(id)?),
-            ("lag", id) => Self::Lag(event(id)?),
+            ("disconnect", id) => Self::Disconnect(EventId::parse(id)?),
+            ("lag", id) => Self::Lag(EventId::parse(id)?),
             ("coalesce", outage) => {
                 let (id, seconds) = outage.strip_suffix('s')?.split_once('+')?;
-                Self::Coalesce { event: event(id)?, seconds: seconds.parse().ok()? }
+                Self::Coalesce { event: EventId::parse(id)?, seconds: seconds.parse().ok()? }
             }
             ("rewind", writes) => {
                 let (at, to) = writes.split_once("..")?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::perturbation::{END, LAG, OUTAGE_SECONDS, Perturbation, PerturbationKind, StepFault};
+use super::perturbation::{END, EventId, LAG, OUTAGE_SECONDS, Perturbation, PerturbationKind, StepFault};
 use super::step_gate::Step;
 use super::trace::{Event, Trace};
 
@@ -13,23 +13,38 @@ const PAUSE: Duration = Duration::from_millis(100);
 const TRAILING_TIME: Duration = Duration::from_secs(1);
 
 /// A perturbation with its class. Perturbations of one class are likely to exercise the same code.
-type Candidate = (String, Perturbation);
+struct Candidate {
+    class: String,
+    perturbation: Perturbation,
+}
+
+/// A successful write of the clean run.
+struct WritePoint {
+    at: Duration,
+    number: usize,
+    class: String,
+}
 
 /// Returns all perturbations of the given kinds, ordered so that every prefix is a varied sample.
 pub(super) fn plan(clean: &Trace, kinds: &[PerturbationKind]) -> Vec<Perturbation> {
-    let kinds = PerturbationKind::ALL.into_iter().filter(|kind| kinds.contains(kind));
-    let lists = kinds.flat_map(|kind| [candidates(clean, kind), step_candidates(clean, kind)]);
-    round_robin(lists.map(|candidates| round_robin(by_class(candidates))).collect())
+    let mut lists = Vec::new();
+    for kind in PerturbationKind::ALL {
+        if kinds.contains(&kind) {
+            lists.push(round_robin(by_class(candidates(clean, kind))));
+            lists.push(round_robin(by_class(step_candidates(clean, kind))));
+        }
+    }
+    round_robin(lists)
 }
 
+/// Returns the perturbations of the operator's requests and watch events.
 fn candidates(clean: &Trace, kind: PerturbationKind) -> Vec<Candidate> {
     let end = clean.last_activity + TRAILING_TIME;
     let writes = write_points(clean, end);
-    let events = Vec::from_iter(clean.events().filter(|(at, _)| *at <= end));
-    let per_write = |make: fn(usize) -> Perturbation| -> Vec<Candidate> {
-        writes.iter().map(|write| (write.class.clone(), make(write.number))).collect()
-    };
+    let events: Vec<_> = clean.events().filter(|(at, _)| *at <= end).collect();
+
     match kind {
+        // In real time the position among all writes depends on timing, so writes are numbered by operation.
         PerturbationKind::Crash | PerturbationKind::LostResponse if clean.is_real_time => {
             requests(clean, kind, end)
         }
@@ -38,23 +53,31 @@ fn candidates(clean: &Trace, kind: PerturbationKind) -> Vec<Candidate> {
         | PerturbationKind::Conflict
         | PerturbationKind::Edit => requests(clean, kind, end),
         PerturbationKind::Outage => last_of_each_class(requests(clean, kind, end)),
-        PerturbationKind::Crash => per_write(Perturbation::Crash),
-        PerturbationKind::LostResponse => per_write(Perturbation::LostResponse),
-        PerturbationKind::Lag => events
-            .iter()
-            .map(|(_, event)| (event_class(event), Perturbation::Lag(event.id.clone())))
-            .collect(),
-        PerturbationKind::Disconnect => {
-            let disconnect = |event: &Event| (event_class(event), Perturbation::Disconnect(event.id.clone()));
-            last_of_each_class(events.iter().map(|(_, event)| disconnect(event)))
-        }
+        PerturbationKind::Crash => per_write(&writes, Perturbation::Crash),
+        PerturbationKind::LostResponse => per_write(&writes, Perturbation::LostResponse),
+        PerturbationKind::Lag => per_event(&events, Perturbation::Lag),
+        PerturbationKind::Disconnect => last_of_each_class(per_event(&events, Perturbation::Disconnect)),
         PerturbationKind::Coalesce => {
             let outages = events.iter().flat_map(|(at, event)| outages(*at, event, &events));
-            outages.filter(|(_, outage)| !clean.is_real_time || outage.duration() <= LAG).collect()
+            outages.filter(|outage| !clean.is_real_time || outage.perturbation.duration() <= LAG).collect()
         }
         PerturbationKind::Rewind if clean.is_rewindable => rewinds(&writes),
         PerturbationKind::Rewind => Vec::new(),
     }
+}
+
+fn per_write(writes: &[WritePoint], perturb: impl Fn(usize) -> Perturbation) -> Vec<Candidate> {
+    writes
+        .iter()
+        .map(|write| Candidate { class: write.class.clone(), perturbation: perturb(write.number) })
+        .collect()
+}
+
+fn per_event(events: &[(Duration, &Event)], perturb: impl Fn(EventId) -> Perturbation) -> Vec<Candidate> {
+    events
+        .iter()
+        .map(|(_, event)| Candidate { class: event_class(event), perturbation: perturb(event.id.clone()) })
+        .collect()
 }
 
 /// Returns the perturbations of the idle operator.
@@ -67,11 +90,20 @@ fn step_candidates(clean: &Trace, kind: PerturbationKind) -> Vec<Candidate> {
 }
 
 fn restarts(steps: &[(Duration, Step)]) -> Vec<Candidate> {
-    let numbers = steps.iter().filter(|(_, step)| step.can_pause).map(|(_, step)| step.number);
-    let faults = numbers.flat_map(|step| [(step, StepFault::Restart), (step, StepFault::Downtime)]);
+    let mut candidates = Vec::new();
+    for (_, step) in steps {
+        if step.can_pause {
+            candidates.push(fault_at_step(step.number, StepFault::Restart));
+            candidates.push(fault_at_step(step.number, StepFault::Downtime));
+        }
+    }
 
-    let candidate = |(step, fault)| (format!("{fault:?}"), Perturbation::AtStep { step, fault });
-    faults.chain([(END, StepFault::Restart)]).map(candidate).collect()
+    candidates.push(fault_at_step(END, StepFault::Restart));
+    candidates
+}
+
+fn fault_at_step(step: usize, fault: StepFault) -> Candidate {
+    Candidate { class: format!("{fault:?}"), perturbation: Perturbation::AtStep { step, fault } }
 }
 
 /// Returns the rewinds from before the deletions that end the scenario. After them nothing is left to harm.
@@ -79,11 +111,8 @@ fn rewinds_before_teardown(clean: &Trace) -> Vec<Candidate> {
     let teardown = clean.steps.iter().rev().take_while(|(_, step)| step.is_deletion);
     let Some((start, step)) = teardown.filter(|(_, step)| step.can_pause).last() else { return Vec::new() };
 
-    let candidate = |write: WritePoint| {
-        let fault = StepFault::Rewind { to: write.number };
-        (write.class, Perturbation::AtStep { step: step.number, fault })
-    };
-    write_points(clean, *start).into_iter().map(candidate).collect()
+    let writes = write_points(clean, *start);
+    per_write(&writes, |to| Perturbation::AtStep { step: step.number, fault: StepFault::Rewind { to } })
 }
 
 fn write_points(clean: &Trace, end: Duration) -> Vec<WritePoint> {
@@ -94,26 +123,25 @@ fn write_points(clean: &Trace, end: Duration) -> Vec<WritePoint> {
 }
 
 /// Keeps one candidate of each class, for the perturbations that test shared code, such as a retry loop.
-fn last_of_each_class(candidates: impl IntoIterator<Item = Candidate>) -> Vec<Candidate> {
+fn last_of_each_class(candidates: Vec<Candidate>) -> Vec<Candidate> {
     let mut last = BTreeMap::new();
-    last.extend(candidates);
-    last.into_iter().collect()
+    for candidate in candidates {
+        last.insert(candidate.class.clone(), candidate);
+    }
+    last.into_values().collect()
 }
 
 fn requests(clean: &Trace, kind: PerturbationKind, end: Duration) -> Vec<Candidate> {
-    let classify = |(at, candidate): &(Duration, Perturbation)| match candidate {
-        Perturbation::Request(other, id) if *other == kind && *at <= end => {
-            Some((id.operation.clone(), candidate.clone()))
+    let mut candidates = Vec::new();
+    for (at, perturbation) in &clean.candidates {
+        if let Perturbation::Request(request_kind, id) = perturbation
+            && *request_kind == kind
+            && *at <= end
+        {
+            candidates.push(Candidate { class: id.operation.clone(), perturbation: perturbation.clone() });
         }
-        _ => None,
-    };
-    clean.candidates.iter().filter_map(classify).collect()
-}
-
-struct WritePoint {
-    at: Duration,
-    number: usize,
-    class: String,
+    }
+    candidates
 }
 
 fn event_class(event: &Event) -> String {
@@ -122,34 +150,53 @@ fn event_class(event: &Event) -> String {
 
 /// Returns the outages from `event` on that hide a deletion, or more states of its object than a shorter one.
 fn outages(start: Duration, event: &Event, events: &[(Duration, &Event)]) -> Vec<Candidate> {
-    let later = events.iter().filter(|(_, other)| other.object == event.object && other.id > event.id);
-    let shortest_outage =
-        |delay: Duration| OUTAGE_SECONDS.into_iter().find(|seconds| delay.as_secs() < *seconds);
-    let delays = later.map(|(at, _)| at.saturating_sub(start));
-    let delays = (event.event_type == "DELETED").then_some(Duration::ZERO).into_iter().chain(delays);
-    let mut outages = Vec::from_iter(delays.filter_map(shortest_outage));
-    outages.dedup();
-    let candidate = |seconds| {
-        (
-            format!("{} {seconds}", event_class(event)),
-            Perturbation::Coalesce { event: event.id.clone(), seconds },
-        )
-    };
-    outages.into_iter().map(candidate).collect()
+    // An outage has an effect if it lasts beyond one of these delays.
+    let mut delays = Vec::new();
+    if event.event_type == "DELETED" {
+        delays.push(Duration::ZERO);
+    }
+    for (at, other) in events {
+        if other.object == event.object && other.id > event.id {
+            delays.push(at.saturating_sub(start));
+        }
+    }
+
+    let mut durations: Vec<_> = delays.into_iter().filter_map(shortest_outage_beyond).collect();
+    durations.dedup();
+    durations
+        .into_iter()
+        .map(|seconds| Candidate {
+            class: format!("{} {seconds}", event_class(event)),
+            perturbation: Perturbation::Coalesce { event: event.id.clone(), seconds },
+        })
+        .collect()
+}
+
+/// Returns the seconds of the shortest outage that lasts longer than `delay`.
+fn shortest_outage_beyond(delay: Duration) -> Option<u64> {
+    OUTAGE_SECONDS.into_iter().find(|seconds| delay.as_secs() < *seconds)
 }
 
 /// Returns the rewinds to the state that caused each write: from the end of the scenario, and from the end of
 /// the next burst of writes.
 fn rewinds(writes: &[WritePoint]) -> Vec<Candidate> {
-    let bursts = writes.windows(2).filter(|pair| pair[1].at - pair[0].at >= PAUSE);
-    let burst_ends = Vec::from_iter(bursts.map(|pair| pair[0].number));
-    let from_end =
-        writes.iter().map(|write| (write.class.clone(), Perturbation::Rewind { to: write.number, at: None }));
-    let from_burst = writes.iter().filter_map(|write| {
-        let at = burst_ends.iter().copied().find(|end| *end > write.number)?;
-        Some((format!("{} burst", write.class), Perturbation::Rewind { to: write.number, at: Some(at) }))
-    });
-    from_end.chain(from_burst).collect()
+    let mut burst_ends = Vec::new();
+    for [write, next] in writes.array_windows() {
+        if next.at - write.at >= PAUSE {
+            burst_ends.push(write.number);
+        }
+    }
+
+    let mut candidates = per_write(writes, |to| Perturbation::Rewind { to, at: None });
+    for write in writes {
+        if let Some(&end) = burst_ends.iter().find(|end| **end > write.number) {
+            candidates.push(Candidate {
+                class: format!("{} burst", write.class),
+                perturbation: Perturbation::Rewind { to: write.number, at: Some(end) },
+            });
+        }
+    }
+    candidates
 }
 
 /// Groups candidates by class, in order of first appearance. Within a class the latest comes first, because
@@ -157,17 +204,23 @@ fn rewinds(writes: &[WritePoint]) -> Vec<Candidate> {
 fn by_class(candidates: Vec<Candidate>) -> Vec<Vec<Perturbation>> {
     let mut indexes = BTreeMap::new();
     let mut classes = Vec::<Vec<Perturbation>>::new();
-    for (class, perturbation) in candidates {
+    for Candidate { class, perturbation } in candidates {
         let index = *indexes.entry(class).or_insert(classes.len());
-        classes.resize_with(indexes.len(), Vec::new);
+        if index == classes.len() {
+            classes.push(Vec::new());
+        }
         classes[index].push(perturbation);
     }
-    classes.iter_mut().for_each(|class| class.reverse());
+
+    for class in &mut classes {
+        class.reverse();
+    }
     classes
 }
 
+/// Returns the first item of each list, then the second of each, and so on.
 fn round_robin(lists: Vec<Vec<Perturbation>>) -> Vec<Perturbation> {
-    let mut ranked = Vec::from_iter(lists.into_iter().flat_map(|list| list.into_iter().enumerate()));
+    let mut ranked: Vec<_> = lists.into_iter().flat_map(|list| list.into_iter().enumerate()).collect();
     ranked.sort_by_key(|(rank, _)| *rank);
     ranked.into_iter().map(|(_, perturbation)| perturbation).collect()
 }
@@ -176,7 +229,6 @@ fn round_robin(lists: Vec<Vec<Perturbation>>) -> Vec<Perturbation> {
 mod tests {
     use http::StatusCode;
 
-    use super::super::perturbation::EventId;
     use super::super::state::ObjectKey;
     use super::super::trace::{Entry, Write};
     use super::*;

@@ -198,29 +198,39 @@ impl Proxy {
             _ => 0..0,
         };
 
-        let number = head.status.is_success().then(|| {
-            let mut state = self.state.lock();
-            state.writes += 1;
-            state.writes
-        });
-        let verb = info.verb.as_str().to_owned();
-        let subresource = info.subresource.clone();
-        let write =
-            Write { number, verb, object: target(info, &body), subresource, status: head.status, revisions };
+        let number = if head.status.is_success() { Some(self.next_write_number()) } else { None };
+        let write = Write {
+            number,
+            verb: info.verb.as_str().to_owned(),
+            object: target(info, &body),
+            subresource: info.subresource.clone(),
+            status: head.status,
+            revisions,
+        };
         if is_edited {
             self.ensure_edit_survives(&write, &body);
         }
 
+        // The write is recorded first, so that the timeline shows it before the perturbation that follows it.
         let operation = write.operation();
-        let description = number.map(|number| (number, format!("write #{number} ({write})")));
+        let request = write.to_string();
         self.recorder.record(Entry::Write(write));
-        if let Some((number, description)) = description {
+
+        if let Some(number) = number {
+            let description = format!("write #{number} ({request})");
             self.rewind_at_write(number, &description, revision_before);
             self.perturb_write(number, &operation, &description)?;
         }
         Ok(Response::from_parts(head, body.into()))
     }
 
+    fn next_write_number(&self) -> usize {
+        let mut state = self.state.lock();
+        state.writes += 1;
+        state.writes
+    }
+
+    /// Crashes the operator after a committed write, or returns the error that replaces a lost response.
     fn perturb_write(&self, number: usize, operation: &str, write: &str) -> io::Result<()> {
         if self.record_candidate(PerturbationKind::Crash, operation)
             || self.perturbation == Perturbation::Crash(number)

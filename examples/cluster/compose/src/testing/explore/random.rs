@@ -44,8 +44,14 @@ pub(super) struct RandomValues {
     constants: BTreeSet<String>,
     /// Each random field, and whether its value is ever replaced.
     fields: BTreeMap<Location, bool>,
-    /// Pairs of a random field and a field that contains its value.
-    copies: Vec<[Location; 2]>,
+    copies: Vec<CopiedValue>,
+}
+
+/// A random field, and another field that contains its value.
+#[derive(Debug)]
+struct CopiedValue {
+    source: Location,
+    copy: Location,
 }
 
 impl Strings {
@@ -55,11 +61,13 @@ impl Strings {
 
         for transition in state.transitions(resources) {
             let key = transition.key;
-            let has_fixed_name = normalize_key(key, &state.generated) == *key;
-            let Some(object) = transition.new.filter(|_| has_fixed_name) else { continue };
+            let Some(object) = transition.new else { continue };
+            let has_generated_name = normalize_key(key, &state.generated) != *key;
+            if has_generated_name {
+                continue;
+            }
 
-            let mut fields = Fields::default();
-            fields.add(&key.resource, &decode_secret(key, object), &generated, rules);
+            let fields = Fields::of(&key.resource, &decode_secret(key, object), &generated, rules);
             for (path, values) in fields.strings().filter(|(path, _)| !is_uid(path)) {
                 let field =
                     strings.entry(Location { object: key.clone(), path: path.to_owned() }).or_default();
@@ -84,78 +92,116 @@ impl RandomValues {
 
         for (location, field) in &clean.0 {
             let Some(counterpart) = other.0.get(location) else { continue };
-            let mut pairs = learned.variable(&field.latest).zip(learned.variable(&counterpart.latest));
-            let is_random = pairs.any(|(ours, theirs)| differ_randomly(ours, theirs));
-            drop(pairs);
-            if is_random {
+            if learned.is_random(field, counterpart) {
                 learned.fields.insert(location.clone(), learned.is_replaced(field));
             }
         }
 
-        let locations = || learned.fields.keys();
-        let pairs = locations().flat_map(|source| locations().map(move |copy| [source, copy]));
-        let holds = |pair| [clean, other].iter().all(|run| learned.is_copied(run, pair) == Some(true));
-        let copies = pairs
-            .filter(|&[source, copy]| holds([source, copy]) && (source > copy || !holds([copy, source])));
-        let copies = copies.map(|pair| pair.map(Location::clone)).collect();
-        Self { copies, ..learned }
+        learned.copies = learned.find_copies(&[clean, other]);
+        learned
     }
 
+    /// Returns the pairs of random fields in which one contains the other's value in all `runs`.
+    fn find_copies(&self, runs: &[&Strings]) -> Vec<CopiedValue> {
+        let mut copies = Vec::new();
+        for source in self.fields.keys() {
+            for copy in self.fields.keys() {
+                if !self.is_always_copied(runs, source, copy) {
+                    continue;
+                }
+
+                // Two fields that contain each other's value are one pair, and a field is no copy of itself.
+                if source > copy || !self.is_always_copied(runs, copy, source) {
+                    copies.push(CopiedValue { source: source.clone(), copy: copy.clone() });
+                }
+            }
+        }
+        copies
+    }
+
+    /// Returns the copies that `actual` lets diverge, and the values that only one of the runs replaces.
     pub(super) fn differences(&self, actual: &Strings) -> Vec<Difference> {
-        let diverged =
-            self.copies.iter().filter(|pair| self.is_copied(actual, pair.each_ref()) == Some(false));
-        let diverged = diverged.map(|[source, copy]| Difference::Diverged {
-            source: format!("{} {}", source.object, source.path),
-            copy: format!("{} {}", copy.object, copy.path),
-        });
+        let mut differences = Vec::new();
+        for CopiedValue { source, copy } in &self.copies {
+            if self.is_copied(actual, source, copy) == Some(false) {
+                differences.push(Difference::Diverged {
+                    source: format!("{} {}", source.object, source.path),
+                    copy: format!("{} {}", copy.object, copy.path),
+                });
+            }
+        }
 
-        let replaced = self.fields.iter().filter_map(|(location, expected)| {
-            let is_replaced = self.is_replaced(actual.0.get(location)?);
-            let Location { object, path } = location.clone();
-            (is_replaced != *expected).then_some(Difference::Replacement { object, path, is_replaced })
-        });
-        diverged.chain(replaced).collect()
+        for (location, &expected) in &self.fields {
+            let Some(field) = actual.0.get(location) else { continue };
+            let is_replaced = self.is_replaced(field);
+            if is_replaced != expected {
+                let Location { object, path } = location.clone();
+                differences.push(Difference::Replacement { object, path, is_replaced });
+            }
+        }
+        differences
     }
 
+    /// Returns the values that may be random: those that are not constants, and are long enough.
     fn variable<'a>(&'a self, values: &'a BTreeSet<String>) -> impl Iterator<Item = &'a String> {
         values.difference(&self.constants).filter(|value| value.len() >= MIN_LENGTH)
+    }
+
+    fn is_random(&self, field: &FieldHistory, counterpart: &FieldHistory) -> bool {
+        let mut pairs = self.variable(&field.latest).zip(self.variable(&counterpart.latest));
+        pairs.any(|(ours, theirs)| differ_randomly(ours, theirs))
     }
 
     fn is_replaced(&self, field: &FieldHistory) -> bool {
         self.variable(&field.replaced).next().is_some()
     }
 
-    /// Returns `None` if the run never set the source.
-    fn is_copied(&self, run: &Strings, [source, copy]: [&Location; 2]) -> Option<bool> {
-        let copies = || run.0.get(copy).into_iter().flat_map(|field| &field.latest);
-        let mut values = self.variable(&run.0.get(source)?.latest);
-        Some(values.any(|value| copies().any(|copy| copy.contains(value))))
+    fn is_always_copied(&self, runs: &[&Strings], source: &Location, copy: &Location) -> bool {
+        runs.iter().all(|run| self.is_copied(run, source, copy) == Some(true))
+    }
+
+    /// Returns whether `copy` contains a value of `source`, or `None` if the run never set the source.
+    fn is_copied(&self, run: &Strings, source: &Location, copy: &Location) -> Option<bool> {
+        let source = run.0.get(source)?;
+        let Some(copy) = run.0.get(copy) else { return Some(false) };
+
+        let mut values = self.variable(&source.latest);
+        Some(values.any(|value| copy.latest.iter().any(|text| text.contains(value))))
     }
 }
 
 /// Whether two values differ in more than counters and times.
 fn differ_randomly(ours: &str, theirs: &str) -> bool {
-    let is_random = |(ours, theirs): (&str, &str)| {
-        let is_number = ours.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
-        let is_time = is_number && ours.get(..TIME_PREFIX) == theirs.get(..TIME_PREFIX);
-        ours != theirs && !is_time && (!is_number || ours.len() >= MIN_LENGTH)
-    };
-    let is_separator = |c: char| !c.is_alphanumeric() && c != '.';
-    ours.split(is_separator).zip(theirs.split(is_separator)).any(is_random)
+    words(ours).zip(words(theirs)).any(|(ours, theirs)| is_random_word(ours, theirs))
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| !c.is_alphanumeric() && c != '.')
+}
+
+fn is_random_word(ours: &str, theirs: &str) -> bool {
+    let is_number = ours.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
+    let is_time = is_number && ours.get(..TIME_PREFIX) == theirs.get(..TIME_PREFIX);
+    let is_counter = is_number && ours.len() < MIN_LENGTH;
+    ours != theirs && !is_time && !is_counter
 }
 
 fn is_uid(path: &str) -> bool {
     path.ends_with(".uid") || path.ends_with("-uid")
 }
 
+/// Returns a copy of an object. In a Secret the text values are decoded, so that their copies can be found.
 fn decode_secret(key: &ObjectKey, object: &Value) -> Value {
     let mut object = object.clone();
-    let data = object.get_mut("data").and_then(Value::as_object_mut).filter(|_| key.resource == "secrets");
-    for value in data.into_iter().flat_map(|data| data.values_mut()) {
-        if let Some(text) =
-            ByteString::deserialize(&*value).ok().and_then(|bytes| String::from_utf8(bytes.0).ok())
-        {
-            *value = text.into();
+    if key.resource == "secrets"
+        && let Some(Value::Object(data)) = object.get_mut("data")
+    {
+        for value in data.values_mut() {
+            if let Ok(ByteString(bytes)) = ByteString::deserialize(&*value)
+                && let Ok(text) = String::from_utf8(bytes)
+            {
+                *value = text.into();
+            }
         }
     }
     object

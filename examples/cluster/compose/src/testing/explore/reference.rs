@@ -16,6 +16,13 @@ pub(super) struct Expectation<'a> {
     pub(super) baseline: Baseline<'a>,
 }
 
+impl<'a> Expectation<'a> {
+    fn new(explorer: &'a Explorer, trace: &'a Trace, state: &'a State) -> Self {
+        Self { trace, baseline: Baseline::new(state, &explorer.ignored, trace.written_resources()) }
+    }
+}
+
+/// The states that a perturbed run must reach: before each step, and at the end.
 pub(super) struct Reference<'a> {
     pub(super) end: Expectation<'a>,
     /// The settled state just before each step, by the step's number.
@@ -25,19 +32,14 @@ pub(super) struct Reference<'a> {
 impl<'a> Reference<'a> {
     /// Takes the end from `clean`, and the steps from `paused`.
     pub(super) fn new(explorer: &'a Explorer, clean: &'a Outcome, paused: Option<&'a Outcome>) -> Self {
-        let expect = |trace: &'a Trace, state: &'a State| {
-            let baseline = Baseline::new(state, &explorer.ignored, trace.written_resources());
-            Expectation { trace, baseline }
-        };
-
         let mut steps = BTreeMap::new();
         if let Some(paused) = paused {
             for checkpoint in &paused.pause_log.checkpoints {
-                let expectation = expect(&paused.trace, &checkpoint.state);
+                let expectation = Expectation::new(explorer, &paused.trace, &checkpoint.state);
                 steps.insert(checkpoint.step.number, (&checkpoint.step, expectation));
             }
         }
-        Self { end: expect(&clean.trace, &clean.state), steps }
+        Self { end: Expectation::new(explorer, &clean.trace, &clean.state), steps }
     }
 
     /// Learns from another clean run what is random, or depends on timing.
@@ -58,9 +60,10 @@ impl<'a> Reference<'a> {
         }
     }
 
+    /// Returns the settled state before a step, unless the clean run did something else in the step of that number.
     pub(super) fn before(&self, step: &Step) -> Option<&Expectation<'a>> {
         let (clean, expected) = self.steps.get(&step.number)?;
-        (clean.operation == step.operation).then_some(expected)
+        if clean.operation == step.operation { Some(expected) } else { None }
     }
 
     /// Whether the scenario is known to tolerate the pause that a perturbation needs.
@@ -83,7 +86,10 @@ impl<'a> Reference<'a> {
 
         let differences = expected.baseline.differences(&outcome.state, outcome.perturbation.caches());
         let violation = Violation::from_differences(&differences)?;
-        Some(step.into_iter().fold(violation, Violation::before))
+        match step {
+            Some(step) => Some(violation.before(step)),
+            None => Some(violation),
+        }
     }
 
     /// Returns the objects and fields that differ between clean runs at any point.

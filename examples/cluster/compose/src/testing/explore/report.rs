@@ -95,7 +95,7 @@ impl Report {
             )?;
         }
         if !self.details.unreached.is_empty() {
-            let lines = Vec::from_iter(self.details.unreached.iter().map(Perturbation::to_string));
+            let lines: Vec<_> = self.details.unreached.iter().map(Perturbation::to_string).collect();
             writeln!(
                 f,
                 "note: {} runs never reached their perturbation: {}",
@@ -116,18 +116,20 @@ impl fmt::Display for Report {
         let count = self.findings.len();
         let runs = self.runs();
         let plural = if count == 1 { "" } else { "s" };
-        let kinds =
-            Vec::from_iter(self.runs.iter().map(|(kind, runs)| format!("{runs} {}", kind.name()))).join(", ");
-        match runs {
-            0 => writeln!(f, "explore: {count} finding{plural} in the clean runs")?,
-            _ => writeln!(
-                f,
-                "explore: {count} finding{plural} in {runs} of {} perturbed runs ({kinds})",
-                self.planned
-            )?,
+        write!(f, "explore: {count} finding{plural} in ")?;
+        if runs == 0 {
+            writeln!(f, "the clean runs")?;
+        } else {
+            let kinds: Vec<_> =
+                self.runs.iter().map(|(kind, runs)| format!("{runs} {}", kind.name())).collect();
+            writeln!(f, "{runs} of {} perturbed runs ({})", self.planned, kinds.join(", "))?;
         }
+
         self.write_notes(f)?;
-        self.findings.iter().try_for_each(|finding| write!(f, "\n{finding}"))
+        for finding in &self.findings {
+            write!(f, "\n{finding}")?;
+        }
+        Ok(())
     }
 }
 
@@ -191,22 +193,35 @@ impl Finding {
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}: {}", self.violation.symptom, self.violation.subject)?;
-        truncate(&self.violation.details).iter().try_for_each(|line| writeln!(f, "    {line}"))?;
-        writeln!(f, "  cause:  {}", self.cause)?;
-        let (replay, comment) = match self.is_program {
-            true => (format!("--replay '{}'", self.replay()), "#"),
-            false => (format!(".replay({:?})", self.replay()), "//"),
-        };
-        write!(f, "  replay: {replay}")?;
-        match self.similar {
-            0 => writeln!(f)?,
-            similar => writeln!(f, "  {comment} the smallest of {} that fail alike", similar + 1)?,
+        for line in truncate(&self.violation.details) {
+            writeln!(f, "    {line}")?;
         }
-        self.timeline.iter().try_for_each(|line| writeln!(f, "{line}"))
+        writeln!(f, "  cause:  {}", self.cause)?;
+
+        // The line can be pasted into a shell for a program, and into the test for a function.
+        if self.is_program {
+            write!(f, "  replay: --replay '{}'", self.replay())?;
+        } else {
+            write!(f, "  replay: .replay({:?})", self.replay())?;
+        }
+        if self.similar > 0 {
+            let comment = if self.is_program { "#" } else { "//" };
+            write!(f, "  {comment} the smallest of {} that fail alike", self.similar + 1)?;
+        }
+        writeln!(f)?;
+
+        for line in &self.timeline {
+            writeln!(f, "{line}")?;
+        }
+        Ok(())
     }
 }
 
+/// Returns the first [`MAX_ITEMS`] items, followed by the number of the others.
 fn truncate(items: &[String]) -> Vec<String> {
-    let more = (items.len() > MAX_ITEMS).then(|| format!("and {} more", items.len() - MAX_ITEMS));
-    items.iter().take(MAX_ITEMS).cloned().chain(more).collect()
+    let mut shown: Vec<_> = items.iter().take(MAX_ITEMS).cloned().collect();
+    if items.len() > MAX_ITEMS {
+        shown.push(format!("and {} more", items.len() - MAX_ITEMS));
+    }
+    shown
 }

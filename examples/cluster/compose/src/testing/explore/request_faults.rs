@@ -46,10 +46,12 @@ impl Proxy {
         }
 
         let kind = if is_read { PerturbationKind::FailedRead } else { PerturbationKind::RefusedWrite };
-        Ok(self.record_candidate(kind, &operation).then(|| {
+        if self.record_candidate(kind, &operation) {
             self.recorder.record(Entry::Perturbed(format!("{request} fails with 500")));
-            status_response(StatusCode::INTERNAL_SERVER_ERROR, "InternalError", "etcdserver: leader changed")
-        }))
+            let message = "etcdserver: leader changed";
+            return Ok(Some(status_response(StatusCode::INTERNAL_SERVER_ERROR, "InternalError", message)));
+        }
+        Ok(None)
     }
 
     /// Returns whether a write falls into the run's outage, which it may start.
@@ -90,6 +92,7 @@ impl Proxy {
     }
 }
 
+/// Whether a request depends on the object's `resourceVersion`, and so can conflict.
 pub(super) fn has_precondition(info: &RequestInfo, body: &[u8]) -> bool {
     match info.verb {
         Verb::Update => true,

@@ -13,6 +13,7 @@ use super::state::{ObjectKey, Transition, uid};
 /// The returns of fields to an earlier value, by normalized object and path.
 #[derive(Debug, Default)]
 pub(super) struct Reverts {
+    /// The objects that the run has changed.
     objects: BTreeSet<ObjectKey>,
     fields: BTreeMap<(ObjectKey, String), FieldReverts>,
 }
@@ -34,6 +35,42 @@ struct FormerValue {
     values: Vec<String>,
 }
 
+impl FormerValue {
+    /// Returns `None` if the field is unset.
+    fn new(uid: &str, path: &str, fields: &Fields) -> Option<Self> {
+        let values = fields.values(path)?.to_vec();
+        Some(Self { uid: uid.to_owned(), path: path.to_owned(), values })
+    }
+}
+
+/// An update that changes an object's [settings].
+struct SettingsUpdate<'a> {
+    uid: &'a str,
+    old: Fields,
+    new: Fields,
+}
+
+impl<'a> SettingsUpdate<'a> {
+    /// Returns `None` for a creation, a deletion, or an update that leaves the settings as they are.
+    fn of(state: &State, transition: &Transition<'a>, rules: &IgnoreRules) -> Option<Self> {
+        let resource = &transition.key.resource;
+        let old_object = transition.old?;
+        let new_object = transition.new?;
+
+        let old = settings(resource, old_object);
+        let new = settings(resource, new_object);
+        if old == new {
+            return None;
+        }
+
+        Some(Self {
+            uid: uid(new_object),
+            old: Fields::of(resource, &old, &state.generated, rules),
+            new: Fields::of(resource, &new, &state.generated, rules),
+        })
+    }
+}
+
 impl Reverts {
     pub(super) fn new(state: &State, resources: &BTreeSet<&str>, rules: &IgnoreRules) -> Self {
         let mut reverts = Self::default();
@@ -43,21 +80,21 @@ impl Reverts {
         for transition in state.transitions(resources) {
             let key = normalize_key(transition.key, &state.generated);
             reverts.objects.insert(key.clone());
-            let Some([old, new]) = changed_fields(state, &transition, rules) else { continue };
+            let Some(update) = SettingsUpdate::of(state, &transition, rules) else { continue };
 
-            for path in old.differing_paths(&new) {
-                let value = |fields: &Fields| {
-                    let uid = uid(transition.new?).to_owned();
-                    Some(FormerValue { uid, path: path.to_owned(), values: fields.values(path)?.to_vec() })
-                };
-
-                if let Some(step) = value(&new).and_then(|value| replaced_in.get(&value)) {
+            for path in update.old.differing_paths(&update.new) {
+                if let Some(value) = FormerValue::new(update.uid, path, &update.new)
+                    && let Some(step) = replaced_in.get(&value)
+                {
                     let field = reverts.fields.entry((key.clone(), path.to_owned())).or_default();
                     field.count += 1;
-                    field.is_within_step |= *step == transition.step;
-                    field.detour = old.display(path);
+                    field.is_within_step |= transition.step == *step;
+                    field.detour = update.old.display(path);
                 }
-                replaced_in.extend(value(&old).map(|value| (value, transition.step)));
+
+                if let Some(value) = FormerValue::new(update.uid, path, &update.old) {
+                    replaced_in.insert(value, transition.step);
+                }
             }
         }
         reverts
@@ -65,33 +102,23 @@ impl Reverts {
 
     /// Returns the fields that return to a value more often in `actual`.
     pub(super) fn excess(&self, clean: &State, actual: &Self) -> Vec<Difference> {
-        let compare = |(key @ (object, path), field): (&(ObjectKey, String), &FieldReverts)| {
+        let mut differences = Vec::new();
+        for (key, field) in &actual.fields {
+            let (object, path) = key;
             let is_known = self.objects.contains(object) || clean.value(object).is_some();
             let is_excess =
                 self.fields.get(key).is_none_or(|own| !own.is_within_step && own.count < field.count);
 
-            (is_known && is_excess).then(|| Difference::Reverted {
-                object: object.clone(),
-                path: path.clone(),
-                detour: field.detour.clone(),
-            })
-        };
-        actual.fields.iter().filter_map(compare).collect()
+            if is_known && is_excess {
+                differences.push(Difference::Reverted {
+                    object: object.clone(),
+                    path: path.clone(),
+                    detour: field.detour.clone(),
+                });
+            }
+        }
+        differences
     }
-}
-
-/// Returns the settings before and after an update that changes them.
-fn changed_fields(state: &State, transition: &Transition<'_>, rules: &IgnoreRules) -> Option<[Fields; 2]> {
-    let resource = &transition.key.resource;
-    let objects = [transition.old?, transition.new?].map(|object| settings(resource, object));
-
-    (objects[0] != objects[1]).then(|| {
-        objects.map(|object| {
-            let mut fields = Fields::default();
-            fields.add(resource, &object, &state.generated, rules);
-            fields
-        })
-    })
 }
 
 /// Leaves out the status and the metadata, in which operators record errors and progress. The labels of a pod

@@ -137,10 +137,14 @@ fn new_proxy(
 ) -> Proxy {
     let recorder = Recorder::new(pace);
     let is_program = test_case.is_program();
-    let upstream = match is_program {
-        true => Client::new(cluster.api().clone(), "default"),
-        false => cluster.client_as(explorer.user.clone()),
+
+    // The requests of a program carry its own credentials.
+    let upstream = if is_program {
+        Client::new(cluster.api().clone(), "default")
+    } else {
+        cluster.client_as(explorer.user.clone())
     };
+
     Proxy {
         upstream,
         is_program,
@@ -312,18 +316,19 @@ impl Run<'_> {
         known.extend(
             self.cluster.api().kinds().iter().map(|kind| qualified_resource(&kind.group, &kind.plural)),
         );
-        let is_unknown = |name: &&str| !known.iter().any(|resource| is_resource(name, resource));
-        match self.explorer.ignored.resources().find(is_unknown) {
-            Some(name) => Err(Error::Invalid(format!(
-                "cannot ignore {name:?}: expected the lower-case plural of a resource"
-            ))),
-            None => Ok(()),
+        for name in self.explorer.ignored.resources() {
+            if !known.iter().any(|resource| is_resource(name, resource)) {
+                return Err(Error::Invalid(format!(
+                    "cannot ignore {name:?}: expected the lower-case plural of a resource"
+                )));
+            }
         }
+        Ok(())
     }
 
     fn still_changing(&self) -> Violation {
         let trace = self.recorder.trace();
-        let text = trace.changes().last().map_or_else(String::new, |(_, change)| {
+        let text = trace.changes().last().map_or_default(|(_, change)| {
             let object = self.state.borrow().generated.replace(&change.object.to_string());
             format!("{object} keeps changing\nlast change: {}", change.summary)
         });
@@ -337,7 +342,11 @@ impl Run<'_> {
             let text = state.generated.replace(&format!("{write} keeps failing with {}", write.status));
             return Err(Violation::new(Symptom::NeverSettles, &text));
         }
+
         let differences = expected.baseline.differences(&state, self.proxy.perturbation.caches());
-        Violation::from_differences(&differences).map_or(Ok(()), Err)
+        match Violation::from_differences(&differences) {
+            Some(violation) => Err(violation),
+            None => Ok(()),
+        }
     }
 }

@@ -38,42 +38,52 @@ impl<'a> Runner<'a> {
         perturbations: &[Perturbation],
         reference: Option<&Reference<'_>>,
     ) -> Result<Vec<Outcome>> {
-        let specs = perturbations.iter().map(|perturbation| {
+        let mut specs = Vec::new();
+        for perturbation in perturbations {
             // An operator may copy an edit anywhere, so such a run is not compared.
-            let reference = reference.filter(|_| perturbation.kind() != Some(PerturbationKind::Edit));
-            RunSpec { perturbation, reference, pauses: Pauses::OncePerturbed }
-        });
-        self.run_specs(&Vec::from_iter(specs))
+            let is_edit = perturbation.kind() == Some(PerturbationKind::Edit);
+            let reference = if is_edit { None } else { reference };
+            specs.push(RunSpec { perturbation, reference, pauses: Pauses::OncePerturbed });
+        }
+        self.run_specs(&specs)
     }
 
     /// Returns the outcomes in order. The calling thread performs no run, because it may be inside a runtime.
     pub(super) fn run_specs(&self, specs: &[RunSpec<'_>]) -> Result<Vec<Outcome>> {
         self.progress.lock().total += specs.len();
-        let queue = Mutex::new(specs.iter().enumerate());
-        let outcomes = Mutex::new(Vec::new());
-        let subscriber = tracing::dispatcher::get_default(Clone::clone);
-        let work = || {
-            let _subscriber = tracing::dispatcher::set_default(&subscriber);
-            for (index, spec) in std::iter::from_fn(|| queue.lock().next()) {
-                let outcome = tracing::info_span!("explore", perturbation = %spec.perturbation)
-                    .in_scope(|| self.run_both_orders(*spec))
-                    .inspect(|outcome| self.report_progress(outcome));
-                outcomes.lock().push((index, outcome));
-            }
-        };
-
         let jobs = self.explorer.jobs.or_else(|| thread::available_parallelism().ok());
         let threads = jobs.map_or(1, NonZeroUsize::get).min(specs.len());
-        thread::scope(|scope| {
-            (0..threads).try_for_each(|_| {
-                thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, work).map(drop)
-            })
-        })
-        .map_err(Error::for_component("explore"))?;
+
+        let queue = Mutex::new(specs.iter().enumerate());
+        let outcomes = Mutex::new(Vec::new());
+        // A new thread does not inherit a subscriber that was set only for the calling thread.
+        let subscriber = tracing::dispatcher::get_default(Clone::clone);
+
+        let spawned: std::io::Result<()> = thread::scope(|scope| {
+            for _ in 0..threads {
+                thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, || {
+                    let _subscriber = tracing::dispatcher::set_default(&subscriber);
+                    // `while let` would keep the queue locked during the run.
+                    for (index, spec) in std::iter::from_fn(|| queue.lock().next()) {
+                        let outcome = self.run_and_report(*spec);
+                        outcomes.lock().push((index, outcome));
+                    }
+                })?;
+            }
+            Ok(())
+        });
+        spawned.map_err(Error::for_component("explore"))?;
 
         let mut outcomes = outcomes.into_inner();
         outcomes.sort_by_key(|(index, _)| *index);
         outcomes.into_iter().map(|(_, outcome)| outcome).collect()
+    }
+
+    fn run_and_report(&self, spec: RunSpec<'_>) -> Result<Outcome> {
+        let span = tracing::info_span!("explore", perturbation = %spec.perturbation);
+        let outcome = span.in_scope(|| self.run_both_orders(spec))?;
+        self.report_progress(&outcome);
+        Ok(outcome)
     }
 
     /// Performs a run. If a pause has kept a step apart from the perturbation, it is repeated without that pause:

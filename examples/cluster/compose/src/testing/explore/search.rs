@@ -31,15 +31,17 @@ const MAX_REPEATS: usize = 2;
 const MAX_REPEAT_ATTEMPTS: usize = 4;
 
 pub(super) fn search(explorer: &Explorer) -> Result<Report> {
-    let replay = explorer.replay.as_deref().map(|lines| lines.split(',').map(parse_replay).collect());
-    let replay: Option<Vec<_>> = replay.transpose()?;
+    let replay = explorer.replay.as_deref().map(parse_replay).transpose()?;
     let detail = if replay.is_some() { Detail::Full } else { Detail::Excerpt };
     let mut runner = Runner::new(explorer);
     let mut report = Report::default();
 
     let mut clean = run_clean(&mut runner, &mut report)?;
-    clean.iter_mut().for_each(|outcome| suggest_slower_clock(runner.pace, outcome));
+    for outcome in &mut clean {
+        suggest_slower_clock(runner.pace, outcome);
+    }
 
+    // If a clean run fails, there is nothing to compare the perturbed runs with.
     let has_failed = clean.iter().any(|outcome| outcome.violation.is_some());
     let paused = if has_failed { Vec::new() } else { run_paused(&runner, &clean[0], &mut report)? };
     if let Some(finding) = clean.iter().chain(&paused).find_map(|outcome| Finding::new(outcome, detail)) {
@@ -65,19 +67,24 @@ fn plan_reachable(explorer: &Explorer, clean: &[Outcome], reference: &Reference<
     planned.retain(|perturbation| reference.allows(perturbation));
 
     if explorer.pace == Pace::Real {
-        let others = BTreeSet::from_iter(plans.flatten());
+        let others: BTreeSet<_> = plans.flatten().collect();
         planned.sort_by_key(|perturbation| !others.contains(perturbation));
     }
     planned
 }
 
-fn parse_replay(text: &str) -> Result<Perturbation> {
-    let invalid = || {
-        Error::Invalid(format!(
-            "cannot replay {text:?}: expected a perturbation such as \"crash@7\", and one seed for all"
-        ))
-    };
-    Perturbation::parse(text).ok_or_else(invalid)
+/// Parses replay lines that are separated by commas.
+fn parse_replay(lines: &str) -> Result<Vec<Perturbation>> {
+    let mut perturbations = Vec::new();
+    for line in lines.split(',') {
+        let Some(perturbation) = Perturbation::parse(line) else {
+            return Err(Error::Invalid(format!(
+                "cannot replay {line:?}: expected a perturbation such as \"crash@7\", and one seed for all"
+            )));
+        };
+        perturbations.push(perturbation);
+    }
+    Ok(perturbations)
 }
 
 struct Search<'a> {
@@ -97,7 +104,9 @@ impl<'a> Search<'a> {
     fn new(runner: Runner<'a>, report: Report, clean: &'a [Outcome], paused: &'a [Outcome]) -> Self {
         let explorer = runner.explorer;
         let mut reference = Reference::new(explorer, &clean[0], paused.first());
-        clean[1..].iter().chain(paused.iter().skip(1)).for_each(|outcome| reference.calibrate(outcome));
+        for outcome in clean[1..].iter().chain(paused.iter().skip(1)) {
+            reference.calibrate(outcome);
+        }
 
         let lacks_rewinds = !clean[0].trace.is_rewindable && explorer.replay.is_none();
         let report = Report { lacks_rewinds, ..report };
@@ -129,13 +138,19 @@ impl<'a> Search<'a> {
             for outcome in self.runner.run_all(batch, Some(&self.reference))? {
                 self.report.count(&outcome);
                 self.tried.insert(outcome.perturbation.clone());
-                self.failures.extend(outcome.violation.is_some().then_some(outcome));
+                if outcome.violation.is_some() {
+                    self.failures.push(outcome);
+                }
             }
+
             self.confirm_differences()?;
+            // Only runs in paused time are deterministic.
             if self.runner.pace != Pace::Paused {
                 self.repeat_failures()?;
             }
+
             if self.failures.len() >= MAX_FAILURES {
+                tracing::debug!(failures = self.failures.len(), remaining, "ending the exploration early");
                 break;
             }
         }
@@ -144,27 +159,28 @@ impl<'a> Search<'a> {
 
     /// Calibrates with more clean runs, and discards the failures that consist only of random differences.
     fn confirm_differences(&mut self) -> Result<()> {
-        let differs = |outcome: &Outcome| outcome.violation.as_ref().is_some_and(Violation::is_difference);
-        // A pause can change the course of a scenario, so each failure gets a clean run that pauses as it did.
-        let pauses = |outcome: &Outcome| outcome.pause_log.first_step.map_or(Pauses::Never, Pauses::From);
-
         loop {
-            let needed =
-                BTreeSet::from_iter(self.failures.iter().filter(|failed| differs(failed)).map(pauses));
-            let missing = Vec::from_iter(&needed - &self.calibrated);
+            // A pause can change the course of a scenario, so each failure gets a clean run that pauses as it did.
+            let needed: BTreeSet<_> = self
+                .failures
+                .iter()
+                .filter(|outcome| has_difference(outcome))
+                .map(|outcome| outcome.pause_log.first_step.map_or(Pauses::Never, Pauses::From))
+                .collect();
+            let missing: Vec<_> = needed.difference(&self.calibrated).copied().collect();
             if missing.is_empty() {
                 return Ok(());
             }
             self.calibrate(&missing)?;
 
-            for outcome in self.failures.iter_mut().filter(|outcome| differs(outcome)) {
+            for outcome in self.failures.iter_mut().filter(|outcome| has_difference(outcome)) {
                 outcome.violation = self.reference.compare(outcome);
             }
 
             // A run that stopped at a random difference has not tested its later steps.
             let cleared = self.failures.extract_if(.., |outcome| outcome.violation.is_none());
             let stopped = cleared.filter(|outcome| outcome.pause_log.failed_step.is_some());
-            let stopped = Vec::from_iter(stopped.map(|outcome| outcome.perturbation));
+            let stopped: Vec<_> = stopped.map(|outcome| outcome.perturbation).collect();
             let repeats = self.runner.run_all(&stopped, Some(&self.reference))?;
             self.failures.extend(repeats.into_iter().filter(|outcome| outcome.violation.is_some()));
         }
@@ -172,13 +188,14 @@ impl<'a> Search<'a> {
 
     /// Adds a clean run for each of `pauses`. The first call also uses every confirmation seed.
     fn calibrate(&mut self, pauses: &[Pauses]) -> Result<()> {
-        let seeds = Vec::from_iter(CONFIRMATION_SEEDS.map(Perturbation::Reseed));
+        let seeds: Vec<_> = CONFIRMATION_SEEDS.map(Perturbation::Reseed).collect();
         let count = if self.calibrated.is_empty() { seeds.len().max(pauses.len()) } else { pauses.len() };
         self.calibrated.extend(pauses);
 
         let pairs = seeds.iter().cycle().zip(pauses.iter().cycle()).take(count);
-        let specs = pairs.map(|(perturbation, &pauses)| RunSpec { perturbation, reference: None, pauses });
-        for outcome in self.runner.run_specs(&Vec::from_iter(specs))? {
+        let specs: Vec<_> =
+            pairs.map(|(perturbation, &pauses)| RunSpec { perturbation, reference: None, pauses }).collect();
+        for outcome in self.runner.run_specs(&specs)? {
             match outcome.violation {
                 None => self.reference.calibrate(&outcome),
                 Some(_) => self.failures.push(outcome),
@@ -222,10 +239,11 @@ impl<'a> Search<'a> {
         let mut perturbations = Vec::new();
         let mut violations = Vec::new();
         for failed in &self.failures {
+            let Some(violation) = &failed.violation else { continue };
             let is_new = count_alike(failed, self.confirmed.values().chain(&violations)) == 0;
             if is_new && count_alike(failed, passed) < MAX_REPEATS {
                 perturbations.push(failed.perturbation.clone());
-                violations.extend(failed.violation.clone());
+                violations.push(violation.clone());
             }
         }
         (perturbations, violations)
@@ -235,9 +253,13 @@ impl<'a> Search<'a> {
     fn ensure_perturbed(&self, planned: &[Perturbation]) -> Result<()> {
         let unreached = &self.report.details.unreached;
         let is_incomplete_replay = self.explorer.replay.is_some() && !unreached.is_empty();
+        let has_perturbed = self.report.runs() > 0 && !is_incomplete_replay;
+        if has_perturbed || !self.failures.is_empty() {
+            return Ok(());
+        }
+
         let message = match planned {
-            _ if !self.failures.is_empty() => return Ok(()),
-            _ if self.report.runs() > 0 && !is_incomplete_replay => return Ok(()),
+            // The replay of a clean run has no perturbation to reach.
             [Perturbation::Clean | Perturbation::Reseed(_)] => return Ok(()),
             [] => "nothing to perturb: the operator must use the client that it is given, and the scenario \
                    must make it act"
@@ -263,35 +285,51 @@ impl<'a> Search<'a> {
             let smallest = failures.remove(0);
             let count = failures.len();
             failures.retain(|other| !fail_alike(&smallest, other));
+            let similar = count - failures.len();
+
             let is_final = detail == Detail::Full || self.runner.pace == Pace::Real;
             let mut smallest = if is_final { smallest } else { self.minimize(smallest)? };
             try_slower_clock(&mut self.runner, &self.reference, &mut smallest)?;
 
-            let finding =
-                Finding::new(&smallest, detail).map(|found| found.with_similar(count - failures.len()));
-            self.report.findings.extend(finding);
+            if let Some(finding) = Finding::new(&smallest, detail) {
+                self.report.findings.push(finding.with_similar(similar));
+            }
         }
+
         self.report.unstable = self.reference.unstable().into_iter().collect();
         Ok(self.report)
     }
 
+    /// Tries smaller perturbations, and returns the run of the last one that fails in the same way.
     fn minimize(&mut self, mut smallest: Outcome) -> Result<Outcome> {
         for _ in 0..MAX_SHRINK_RUNS {
             let mut candidates = smallest.perturbation.shrink().into_iter();
-            let Some(candidate) = candidates.find(|candidate| self.tried.insert(candidate.clone())) else {
+            let Some(candidate) = candidates.find(|candidate| !self.tried.contains(candidate)) else {
                 break;
             };
+            self.tried.insert(candidate.clone());
+
             let outcome = self.runner.run_all(&[candidate], Some(&self.reference))?.pop();
-            smallest = outcome.filter(|outcome| fail_alike(outcome, &smallest)).unwrap_or(smallest);
+            if let Some(outcome) = outcome
+                && fail_alike(&outcome, &smallest)
+            {
+                smallest = outcome;
+            }
         }
         Ok(smallest)
     }
+}
+
+/// Whether a run failed in its comparison with the clean run.
+fn has_difference(outcome: &Outcome) -> bool {
+    outcome.violation.as_ref().is_some_and(Violation::is_difference)
 }
 
 fn fail_alike(a: &Outcome, b: &Outcome) -> bool {
     count_alike(a, &b.violation) > 0
 }
 
+/// Counts the violations in `others` that are the same finding as that of `failed`.
 fn count_alike<'a>(failed: &Outcome, others: impl IntoIterator<Item = &'a Violation>) -> usize {
     let Some(violation) = &failed.violation else { return 0 };
     others.into_iter().filter(|other| violation.is_same_finding(other)).count()

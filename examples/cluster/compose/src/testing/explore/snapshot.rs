@@ -93,10 +93,15 @@ impl Snapshot {
 
     pub(super) fn differences(&self, actual: &Self) -> Vec<Difference> {
         let empty = Group::default();
-        let compare = |key: &ObjectKey| {
-            self.0.get(key).unwrap_or(&empty).differences(key, actual.0.get(key).unwrap_or(&empty))
-        };
-        (&self.keys() | &actual.keys()).into_iter().flat_map(compare).collect()
+        let keys: BTreeSet<_> = self.0.keys().chain(actual.0.keys()).collect();
+
+        let mut differences = Vec::new();
+        for key in keys {
+            let expected_group = self.0.get(key).unwrap_or(&empty);
+            let actual_group = actual.0.get(key).unwrap_or(&empty);
+            differences.extend(expected_group.differences(key, actual_group));
+        }
+        differences
     }
 }
 
@@ -104,19 +109,25 @@ impl Group {
     fn differences(&self, key: &ObjectKey, other: &Self) -> Vec<Difference> {
         let expected = self.count;
         let actual = other.count;
-        let field = |path: &str| Difference::Field {
-            object: key.clone(),
-            path: path.to_owned(),
-            expected: self.fields.display(path),
-            actual: other.fields.display(path),
-        };
-        match actual.cmp(&expected) {
-            std::cmp::Ordering::Less => vec![Difference::Missing { object: key.clone(), expected, actual }],
-            std::cmp::Ordering::Greater => vec![Difference::Leaked { object: key.clone(), expected, actual }],
-            std::cmp::Ordering::Equal => {
-                self.fields.differing_paths(&other.fields).into_iter().map(field).collect()
-            }
+
+        // A group's fields hold the values of all its objects, so groups of unequal size differ in every field.
+        if actual < expected {
+            return vec![Difference::Missing { object: key.clone(), expected, actual }];
         }
+        if actual > expected {
+            return vec![Difference::Leaked { object: key.clone(), expected, actual }];
+        }
+
+        let mut differences = Vec::new();
+        for path in self.fields.differing_paths(&other.fields) {
+            differences.push(Difference::Field {
+                object: key.clone(),
+                path: path.to_owned(),
+                expected: self.fields.display(path),
+                actual: other.fields.display(path),
+            });
+        }
+        differences
     }
 }
 

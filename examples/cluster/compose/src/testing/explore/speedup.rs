@@ -11,6 +11,7 @@ use crate::Result;
 /// The speedup that is tried after a failure in paused time.
 pub(super) const FALLBACK_SPEEDUP: u32 = 100;
 
+/// Words that mark a timeout. The user's errors and panics have no common type, so only their text can be matched.
 const TIMEOUT_WORDS: [&str; 4] = ["timed out", "timedout", "timeout", "elapsed"];
 
 /// Repeats a run that timed out in paused time with a slower clock, and says so if that is the cure.
@@ -19,8 +20,10 @@ pub(super) fn try_slower_clock(
     reference: &Reference<'_>,
     failed: &mut Outcome,
 ) -> Result<()> {
-    let timeout = failed.violation.as_mut().filter(|violation| is_timeout(violation));
-    let Some(timeout) = timeout.filter(|_| runner.pace == Pace::Paused) else { return Ok(()) };
+    let Some(timeout) = &mut failed.violation else { return Ok(()) };
+    if runner.pace != Pace::Paused || !is_timeout(timeout) {
+        return Ok(());
+    }
 
     runner.pace = Pace::Throttled(FALLBACK_SPEEDUP);
     let repeats = runner.run_all(std::slice::from_ref(&failed.perturbation), Some(reference));

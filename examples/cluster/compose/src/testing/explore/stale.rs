@@ -46,12 +46,20 @@ impl StaleServer {
 
 /// The path, label selector and field selector of a list or watch.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Selection([String; 3]);
+pub(super) struct Selection {
+    path: String,
+    label_selector: String,
+    field_selector: String,
+}
 
 impl Selection {
     fn of(uri: &Uri) -> Self {
         let query = query(uri);
-        Self([uri.path(), query.text("labelSelector"), query.text("fieldSelector")].map(str::to_owned))
+        Self {
+            path: uri.path().to_owned(),
+            label_selector: query.text("labelSelector").to_owned(),
+            field_selector: query.text("fieldSelector").to_owned(),
+        }
     }
 }
 
@@ -80,6 +88,9 @@ impl Proxy {
         let uri = request.uri().clone();
         self.state.lock().caches.insert(Selection::of(&uri));
         self.recorder.trace().is_rewindable |= self.has_warm_standby;
+
+        // The real server would send the current state, so the initial events are built from a list at the old
+        // revision, and the watch continues from there.
         let has_initial_events = allows_stale(&uri) && query(&uri).text("sendInitialEvents") != "false";
         let mut initial = Vec::new();
         if has_initial_events && let Some(revision) = self.stale_revision(&uri) {
@@ -87,10 +98,16 @@ impl Proxy {
             if !list.status().is_success() {
                 return Ok(list.map(|body| chunks(body).boxed()));
             }
+
             let list: Value = serde_json::from_slice(&list.into_body().collect_bytes().await?)?;
-            initial = initial_events(&list, query(&uri).flag("sendInitialEvents"));
+            initial = added_events(&list);
+            if query(&uri).flag("sendInitialEvents") {
+                initial.push(initial_events_end(&list));
+            }
             *request.uri_mut() = replace_params(&uri, &[], &format!("resourceVersion={revision}"))?;
         }
+
+        // `delay` yields nothing. It only holds back the changes that follow it.
         let resume = self.state.lock().stale_server.as_ref().map(|server| server.catches_up_at);
         let delay = stream::iter(resume).filter_map(|resume| sleep_until(resume).map(|()| None::<Bytes>));
         let response = self.upstream.send(request).await?;
@@ -102,7 +119,9 @@ impl Proxy {
         self.recorder.trace().is_rewindable |= allows_stale(uri);
         let mut state = self.state.lock();
         let server = state.stale_server.as_mut().filter(|server| Instant::now() < server.catches_up_at)?;
-        (server.standby_caches.remove(&Selection::of(uri)) || allows_stale(uri)).then_some(server.revision)
+
+        let fills_standby_cache = server.standby_caches.remove(&Selection::of(uri));
+        if fills_standby_cache || allows_stale(uri) { Some(server.revision) } else { None }
     }
 }
 
@@ -116,11 +135,15 @@ fn allows_stale(uri: &Uri) -> bool {
 
 /// Replaces the version parameters and those in `removed` with `added`.
 fn replace_params(uri: &Uri, removed: &[&str], added: &str) -> Result<Uri, Failure> {
-    let is_kept = |param: &&str| {
+    let mut params = Vec::new();
+    for param in uri.query().unwrap_or_default().split('&') {
         let name = param.split('=').next().unwrap_or_default();
-        !name.is_empty() && !VERSION_PARAMS.contains(&name) && !removed.contains(&name)
-    };
-    let params = Vec::from_iter(uri.query().unwrap_or_default().split('&').filter(is_kept).chain([added]));
+        if !name.is_empty() && !VERSION_PARAMS.contains(&name) && !removed.contains(&name) {
+            params.push(param);
+        }
+    }
+
+    params.push(added);
     Ok(format!("{}?{}", uri.path(), params.join("&")).parse()?)
 }
 
@@ -132,7 +155,9 @@ fn list_uri(uri: &Uri, revision: Revision) -> Result<Uri, Failure> {
 fn initial_list(watch: &ClientRequest, revision: Revision) -> Result<ClientRequest, Failure> {
     let mut list = Request::get(list_uri(watch.uri(), revision)?).body(kube::client::Body::empty())?;
     *list.extensions_mut() = watch.extensions().clone();
-    list.headers_mut().extend(watch.headers().get(AUTHORIZATION).map(|token| (AUTHORIZATION, token.clone())));
+    if let Some(token) = watch.headers().get(AUTHORIZATION) {
+        list.headers_mut().insert(AUTHORIZATION, token.clone());
+    }
     if let Some(accept) = watch.headers().get(ACCEPT) {
         let accept = accept.to_str()?.replace("as=PartialObjectMetadata", "as=PartialObjectMetadataList");
         list.headers_mut().insert(ACCEPT, HeaderValue::try_from(accept)?);
@@ -140,15 +165,24 @@ fn initial_list(watch: &ClientRequest, revision: Revision) -> Result<ClientReque
     Ok(list)
 }
 
-/// Converts a list into the initial events of a watch. Those of a streaming list end with a bookmark.
-fn initial_events(list: &Value, is_streaming_list: bool) -> Vec<Bytes> {
-    let event = |event_type, mut object: Value| {
-        object["kind"] = json!(list["kind"].as_str().and_then(|kind| kind.strip_suffix("List")));
-        object["apiVersion"] = list["apiVersion"].clone();
-        encode_event(event_type, &object)
-    };
-    let end = json!({"metadata": {"resourceVersion": list["metadata"]["resourceVersion"],
-        "annotations": {"k8s.io/initial-events-end": "true"}}});
-    let added = list["items"].as_array().into_iter().flatten().map(|item| event("ADDED", item.clone()));
-    added.chain(is_streaming_list.then(|| event("BOOKMARK", end))).collect()
+/// Converts a list into the initial events of a watch.
+fn added_events(list: &Value) -> Vec<Bytes> {
+    let Some(items) = list["items"].as_array() else { return Vec::new() };
+    items.iter().map(|item| list_event(list, "ADDED", item.clone())).collect()
+}
+
+/// Returns the bookmark that ends the initial events of a streaming list.
+fn initial_events_end(list: &Value) -> Bytes {
+    let metadata = json!({
+        "resourceVersion": list["metadata"]["resourceVersion"],
+        "annotations": {"k8s.io/initial-events-end": "true"},
+    });
+    list_event(list, "BOOKMARK", json!({"metadata": metadata}))
+}
+
+/// Encodes an event for an object of the list's kind. Unlike list items, watched objects always name their kind.
+fn list_event(list: &Value, event_type: &str, mut object: Value) -> Bytes {
+    object["kind"] = json!(list["kind"].as_str().and_then(|kind| kind.strip_suffix("List")));
+    object["apiVersion"] = list["apiVersion"].clone();
+    encode_event(event_type, &object)
 }

@@ -12,29 +12,35 @@ use super::perturbation::Perturbation;
 use crate::testing::{TestBuilder, TestCluster};
 use crate::{Error, Result, explained};
 
+/// The most revisions by which a run with another seed is shifted.
+const MAX_REVISION_SHIFT: u64 = 8;
+/// The time by which such a run is shifted. It exceeds a second, the resolution of most timestamps.
+const TIME_SHIFT: Duration = Duration::from_millis(1100);
+
+/// Starts a cluster, and applies `setup` and the explorer's manifests.
 pub(super) async fn start_cluster(
     explorer: &Explorer,
     perturbation: &Perturbation,
     setup: &[Value],
 ) -> Result<TestCluster> {
-    let seed = if let Perturbation::Reseed(seed) = *perturbation { Some(seed) } else { explorer.seed };
     // A rewind reads old revisions, so the store must not be compacted.
     let config = kube_store::Config { auto_compaction: AutoCompaction::Off, ..Default::default() };
     let store = Arc::new(MemoryStore::with_config(config).map_err(Error::for_component("store"))?);
-    let builder = || {
-        (explorer.cluster)(
-            TestCluster::builder()
-                .with(|cluster| cluster.store(store.clone()).compaction_interval(Duration::ZERO)),
-        )
-    };
 
     let (crds, objects): (Vec<_>, Vec<_>) =
         setup.iter().partition(|object| object["kind"] == "CustomResourceDefinition");
     if !crds.is_empty() {
-        preinstall(builder(), &crds).await?;
+        preinstall(new_builder(explorer, store.clone()), &crds).await?;
     }
 
-    let cluster = seed.into_iter().fold(builder(), TestBuilder::seed).start().await?;
+    let mut builder = new_builder(explorer, store);
+    if let Perturbation::Reseed(seed) = *perturbation {
+        builder = builder.seed(seed);
+    } else if let Some(seed) = explorer.seed {
+        builder = builder.seed(seed);
+    }
+
+    let cluster = builder.start().await?;
     apply_all(&cluster, &objects).await?;
     for manifests in &explorer.manifests {
         cluster.apply(manifests).await?;
@@ -44,6 +50,13 @@ pub(super) async fn start_cluster(
         shift_time_and_revision(&cluster, seed).await?;
     }
     Ok(cluster)
+}
+
+/// Returns a builder for a cluster over `store`, with the user's configuration.
+fn new_builder(explorer: &Explorer, store: Arc<MemoryStore>) -> TestBuilder {
+    let builder =
+        TestCluster::builder().with(|cluster| cluster.store(store).compaction_interval(Duration::ZERO));
+    (explorer.cluster)(builder)
 }
 
 /// Stores CRDs before the garbage collector starts, which would otherwise take 30 seconds to notice them.
@@ -72,9 +85,9 @@ async fn apply_all(cluster: &TestCluster, objects: &[&Value]) -> Result<()> {
 /// Reveals the fields that hold a `resourceVersion`, or the time in a format of their own. Perturbations change
 /// both, but another seed alone does not.
 async fn shift_time_and_revision(cluster: &TestCluster, seed: u64) -> Result<()> {
-    for _ in 0..=seed % 8 {
+    for _ in 0..=seed % MAX_REVISION_SHIFT {
         cluster.store().put("/explore/padding", "x").await.map_err(Error::for_component("store"))?;
     }
-    sleep(Duration::from_millis(1100)).await;
+    sleep(TIME_SHIFT).await;
     Ok(())
 }

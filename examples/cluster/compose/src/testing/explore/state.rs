@@ -23,7 +23,7 @@ pub struct State {
     objects: BTreeMap<ObjectKey, Arc<StoredObject>>,
     /// Every change since the operator first started, or `None` before that.
     pub(super) log: Option<Vec<LoggedChange>>,
-    /// The UID of the CronJob for that of each Job that it has started, and of their dependents.
+    /// Maps the UID of each Job that a CronJob has started, and of the Job's dependents, to the CronJob's UID.
     scheduled: BTreeMap<String, String>,
     pub(super) aliases: Aliases,
     /// The resources that have changed since the operator first started.
@@ -162,18 +162,24 @@ impl State {
 
     /// Returns the logged changes to the objects of some resources, in order.
     pub(super) fn transitions(&self, resources: &BTreeSet<&str>) -> Vec<Transition<'_>> {
-        let changes =
-            self.log.iter().flatten().filter(|change| resources.contains(change.key.resource.as_str()));
-        let transitions = changes.map(|change| Transition {
-            step: change.step,
-            key: &change.key,
-            old: change.old.as_deref().map(StoredObject::value),
-            new: change.new.as_deref().map(StoredObject::value),
-        });
-        let is_compared = |object: &Value| {
-            object["metadata"]["name"].is_string() && !self.scheduled.contains_key(uid(object))
-        };
-        transitions.filter(|change| change.new.or(change.old).is_some_and(is_compared)).collect()
+        let mut transitions = Vec::new();
+        for change in self.log.as_deref().unwrap_or_default() {
+            if !resources.contains(change.key.resource.as_str()) {
+                continue;
+            }
+
+            let old = change.old.as_deref().map(StoredObject::value);
+            let new = change.new.as_deref().map(StoredObject::value);
+
+            // As in `entries`, the API server's own records and scheduled Jobs are skipped.
+            if let Some(object) = new.or(old)
+                && object["metadata"]["name"].is_string()
+                && !self.scheduled.contains_key(uid(object))
+            {
+                transitions.push(Transition { step: change.step, key: &change.key, old, new });
+            }
+        }
+        transitions
     }
 
     pub(super) fn value(&self, key: &ObjectKey) -> Option<&Value> {
@@ -206,19 +212,23 @@ impl State {
         }
 
         // Heartbeats would fill the log.
-        if let Some(log) = self.log.as_mut().filter(|_| key.resource != LEASES) {
+        if key.resource != LEASES
+            && let Some(log) = &mut self.log
+        {
             log.push(LoggedChange { step: self.step, key: key.clone(), old: old.clone(), new });
         }
         old
     }
 
+    /// Records an object's generated values, and the CronJob that it descends from.
     fn learn(&mut self, object: &Value) {
         self.generated.learn(object);
 
         let is_scheduled_job = object["metadata"]["annotations"][SCHEDULED_AT].is_string();
-        let cron_job = match is_scheduled_job {
-            true => owner_uids(object).next().map(str::to_owned),
-            false => owner_uids(object).find_map(|owner| self.scheduled.get(owner).cloned()),
+        let cron_job = if is_scheduled_job {
+            owner_uids(object).next().map(str::to_owned)
+        } else {
+            owner_uids(object).find_map(|owner| self.scheduled.get(owner).cloned())
         };
         if let Some(cron_job) = cron_job {
             self.scheduled.insert(uid(object).to_owned(), cron_job);

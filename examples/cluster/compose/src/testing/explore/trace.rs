@@ -112,7 +112,8 @@ impl Trace {
     }
 
     pub(super) fn perturbed_at(&self) -> Option<Duration> {
-        self.entries.iter().find_map(|(at, entry)| matches!(entry, Entry::Perturbed(_)).then_some(*at))
+        let (at, _) = self.entries.iter().find(|(_, entry)| matches!(entry, Entry::Perturbed(_)))?;
+        Some(*at)
     }
 
     pub(super) fn written_resources(&self) -> BTreeSet<String> {
@@ -122,20 +123,26 @@ impl Trace {
     /// Returns a write that is still being rejected long after the last change, unless the clean run has such
     /// rejections too: some operators create their objects on every resync and ignore `AlreadyExists`.
     pub(super) fn endless_retry(&self, clean: &Self, now: Duration) -> Option<&Write> {
-        let is_expected = |write: &Write| {
-            clean
-                .writes()
-                .any(|(_, other)| other.status == write.status && other.operation() == write.operation())
-        };
-        let mut counts = BTreeMap::<String, usize>::new();
+        // Retries that ended in the first half of the quiet period were not endless.
         let recent = (self.last_activity + now) / 2;
-        let mut rejected =
-            self.writes().filter(|(at, write)| write.number.is_none() && *at > self.last_activity);
-        let (_, write) = rejected.find(|(at, write)| {
+
+        let mut counts = BTreeMap::<String, usize>::new();
+        for (at, write) in self.writes() {
+            if write.number.is_some() || at <= self.last_activity {
+                continue;
+            }
+
             let count = counts.entry(write.to_string()).or_default();
             *count += 1;
-            *count >= MIN_RETRIES && *at >= recent && !is_expected(write)
-        })?;
-        Some(write)
+            if *count >= MIN_RETRIES && at >= recent && !clean.has_write_like(write) {
+                return Some(write);
+            }
+        }
+        None
+    }
+
+    /// Whether a write of the same operation got the same status.
+    fn has_write_like(&self, write: &Write) -> bool {
+        self.writes().any(|(_, other)| other.status == write.status && other.operation() == write.operation())
     }
 }

@@ -125,20 +125,32 @@ impl Watch {
     /// repeated later. Watches of one resource that receive an event at the same time share its ID.
     fn record(&self, line: &str) -> Option<EventId> {
         let WatchLine { r#type: event_type, object } = serde_json::from_str(line).ok()?;
+        if event_type == "BOOKMARK" {
+            return None;
+        }
+
         let metadata = object.metadata;
         let now = self.proxy.recorder.elapsed();
-        let version =
-            metadata.resource_version.parse::<Revision>().ok().filter(|_| event_type != "BOOKMARK")?;
+        let version = metadata.resource_version.parse::<Revision>().ok()?;
+
         let mut state = self.proxy.state.lock();
         let latest = state.events.entry(self.resource.clone()).or_default();
-        let id = |number| EventId { resource: self.resource.clone(), number };
         if version > latest.version {
             *latest = LatestEvent { number: latest.number + 1, version, at: now };
             let object = ObjectKey::new(&self.resource, &metadata.namespace, &metadata.name);
-            self.record_new(Event { id: id(latest.number), object, event_type });
+            self.record_new(Event { id: self.event_id(latest.number), object, event_type });
         }
+
         let skew = if self.proxy.pace == Pace::Real { MAX_SKEW } else { Duration::ZERO };
-        (version == latest.version && now <= latest.at + skew).then(|| id(latest.number))
+        let is_repeated = version < latest.version || now > latest.at + skew;
+        if is_repeated {
+            return None;
+        }
+        Some(self.event_id(latest.number))
+    }
+
+    fn event_id(&self, number: usize) -> EventId {
+        EventId { resource: self.resource.clone(), number }
     }
 
     fn record_new(&self, event: Event) {

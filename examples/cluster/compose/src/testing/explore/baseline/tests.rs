@@ -23,7 +23,9 @@ fn check(clean: &[State], actual: &[(&str, Value)], expected: &[&str]) {
     let mut rules = IgnoreRules::default();
     rules.add("databases", "status.attempts");
     let mut baseline = Baseline::new(&clean[0], &rules, BTreeSet::new());
-    clean[1..].iter().for_each(|other| baseline.calibrate(other));
+    for other in &clean[1..] {
+        baseline.calibrate(other);
+    }
     assert_eq!(
         Vec::from_iter(
             baseline.differences(&state(actual), Caches::Current).iter().map(Difference::describe)

@@ -6,6 +6,7 @@ use std::path::Path;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::error::InvalidScenario;
 use super::pattern::{matches_fields, qualified_kind};
 use super::step::manifests;
 use crate::Failure;
@@ -51,28 +52,33 @@ pub(super) enum Phase {
 
 impl CountEntry {
     pub(super) fn load(&self, name: &str, dir: &Path, steps: usize) -> Result<CountInvariant, Failure> {
+        self.validate(steps)?;
+
+        let counted = manifests(dir, &self.count)?;
+        let conditions = match &self.r#while {
+            Some(source) => manifests(dir, source)?,
+            None => Vec::new(),
+        };
+        Ok(CountInvariant { name: name.to_owned(), counted, conditions, entry: self.clone() })
+    }
+
+    /// Rejects an invariant that can never fail, never hold, or never apply in a scenario of `steps` steps.
+    fn validate(&self, steps: usize) -> Result<(), InvalidScenario> {
         match (self.at_least, self.at_most) {
-            (None | Some(0), None) => return Err("expected atLeast above 0, or atMost".into()),
-            (Some(least), Some(most)) if least > most => return Err("atLeast is above atMost".into()),
+            (None | Some(0), None) => return Err(InvalidScenario::MissingBounds),
+            (Some(least), Some(most)) if least > most => return Err(InvalidScenario::InvertedBounds),
             _ => {}
         }
 
-        let mut numbers = self.from_step.into_iter().chain(self.until_step);
-        if let Some(number) = numbers.find(|number| !(1..=steps).contains(number)) {
-            return Err(format!("there is no step {number}: the steps are 1 to {steps}").into());
+        for number in [self.from_step, self.until_step].into_iter().flatten() {
+            if !(1..=steps).contains(&number) {
+                return Err(InvalidScenario::UnknownStep { number, steps });
+            }
         }
         if self.until_step.is_some_and(|until| until <= self.from_step.unwrap_or(0)) {
-            return Err("untilStep must be above fromStep".into());
+            return Err(InvalidScenario::EmptyStepRange);
         }
-
-        let counted = manifests(dir, &self.count)?;
-        let conditions = self.r#while.as_ref().map(|source| manifests(dir, source)).transpose()?;
-        Ok(CountInvariant {
-            name: name.to_owned(),
-            counted,
-            conditions: conditions.unwrap_or_default(),
-            entry: self.clone(),
-        })
+        Ok(())
     }
 }
 
@@ -85,37 +91,57 @@ impl CountInvariant {
     pub(super) fn check(&self, state: &State, step: usize, phase: Phase) -> Verdict {
         let entry = &self.entry;
         let steps = entry.from_step.unwrap_or(0)..entry.until_step.unwrap_or(usize::MAX);
-        let is_met = |condition| matching(state, condition).any(is_live);
-        if !steps.contains(&step) || !self.conditions.iter().all(is_met) {
+        if !steps.contains(&step) || !self.conditions_are_met(state) {
             return Verdict::NotInForce;
         }
 
         let objects = self.objects(state);
-        if let Some(most) = entry.at_most.filter(|most| objects.len() > *most) {
+        if let Some(most) = entry.at_most
+            && objects.len() > most
+        {
             return Verdict::Broken(format!("expected at most {most}, found {}", list(&objects)));
         }
 
-        // No workload has its minimum from the start, so without a given start the first time counts as one.
-        let has_started = phase == Phase::Started || entry.from_step.is_some() || entry.r#while.is_some();
-        let live = Vec::from_iter(objects.into_iter().filter(|object| is_live(object)));
-        match entry.at_least.filter(|least| live.len() < *least) {
-            Some(least) if has_started => {
-                Verdict::Broken(format!("expected at least {least}, found {}", list(&live)))
-            }
-            Some(_) => Verdict::NotInForce,
-            None => Verdict::Holds,
+        // An object that is being deleted counts towards the maximum, but not towards the minimum.
+        let live: Vec<_> = objects.into_iter().filter(|object| is_live(object)).collect();
+        let least = entry.at_least.unwrap_or(0);
+        if live.len() >= least {
+            return Verdict::Holds;
         }
+
+        // No workload has its minimum from the start. Unless the entry says when it begins, the invariant applies
+        // from the first time that it holds.
+        let has_started = phase == Phase::Started || entry.from_step.is_some() || entry.r#while.is_some();
+        if !has_started {
+            return Verdict::NotInForce;
+        }
+        Verdict::Broken(format!("expected at least {least}, found {}", list(&live)))
     }
 
+    fn conditions_are_met(&self, state: &State) -> bool {
+        self.conditions.iter().all(|condition| matching(state, condition).any(is_live))
+    }
+
+    /// Returns the counted objects. One that matches several patterns counts once.
     fn objects<'a>(&'a self, state: &'a State) -> Vec<&'a Value> {
         let mut seen = BTreeSet::new();
-        let objects = self.counted.iter().flat_map(|pattern| matching(state, pattern));
-        let objects = objects.filter(|object| self.entry.ready.is_none_or(|ready| is_ready(object) == ready));
-        objects.filter(|object| seen.insert(uid(object))).collect()
+        let mut objects = Vec::new();
+        for object in self.counted.iter().flat_map(|pattern| matching(state, pattern)) {
+            if self.entry.ready.is_some_and(|ready| is_ready(object) != ready) {
+                continue;
+            }
+
+            let is_new = seen.insert(uid(object));
+            if is_new {
+                objects.push(object);
+            }
+        }
+        objects
     }
 }
 
-fn matching<'a>(state: &'a State, pattern: &'a Value) -> impl Iterator<Item = &'a Value> {
+/// Returns the objects that match a pattern.
+pub(super) fn matching<'a>(state: &'a State, pattern: &'a Value) -> impl Iterator<Item = &'a Value> {
     state.objects(&qualified_kind(pattern)).into_iter().filter(|object| matches_fields(pattern, object))
 }
 
@@ -129,7 +155,7 @@ fn list(objects: &[&Value]) -> String {
     let names = objects.iter().filter_map(|object| object["metadata"]["name"].as_str());
     match objects.len() {
         0 => "none".to_owned(),
-        count => format!("{count}: {}", Vec::from_iter(names.take(MAX_NAMES)).join(", ")),
+        count => format!("{count}: {}", names.take(MAX_NAMES).collect::<Vec<_>>().join(", ")),
     }
 }
 

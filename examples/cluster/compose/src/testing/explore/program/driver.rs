@@ -77,8 +77,7 @@ impl ProgramRun {
     }
 
     async fn wait_until_started(&self, proxy: &Proxy) -> Result<(), Failure> {
-        let has_paused = || proxy.state.lock().last_new_use.is_some_and(|at| at.elapsed() >= STARTUP_PAUSE);
-        while proxy.is_starting() || !has_paused() {
+        while !has_started(proxy) {
             sleep(POLL_INTERVAL).await;
         }
 
@@ -94,7 +93,7 @@ impl ProgramRun {
 
     fn with_last_lines(&self, subject: &str) -> String {
         let output = self.output.text();
-        let lines = Vec::from_iter(output.lines());
+        let lines: Vec<_> = output.lines().collect();
         format!("{subject}\n{}", lines[lines.len().saturating_sub(LAST_LINES)..].join("\n"))
     }
 }
@@ -152,7 +151,9 @@ impl TestCase for ProgramRun {
             let phase = if started.contains(name) { Phase::Started } else { Phase::Waiting };
             match invariant.check(state, step, phase) {
                 Verdict::NotInForce => {}
-                Verdict::Holds => drop(started.insert(name.clone())),
+                Verdict::Holds => {
+                    started.insert(name.clone());
+                }
                 Verdict::Broken(cause) => return Some(format!("always {name}\nin step {step}: {cause}")),
             }
         }
@@ -172,10 +173,11 @@ impl TestCase for ProgramRun {
         for (name, pattern) in self.scenario.patterns() {
             let kind = pattern::stored_kind(pattern, &kinds)
                 .map_err(|cause| Error::Invalid(format!("{name}: {cause}")))?;
-            let unseen = history.as_ref().and_then(|history| pattern::unseen_field(pattern, kind, history));
-            notes.extend(
-                unseen.map(|path| format!("{name}: no {kind} of the clean run has the field {path}")),
-            );
+            if let Some(history) = &history
+                && let Some(path) = pattern::unseen_field(pattern, kind, history)
+            {
+                notes.push(format!("{name}: no {kind} of the clean run has the field {path}"));
+            }
         }
 
         let started = self.started_invariants.borrow();
@@ -194,6 +196,10 @@ impl TestCase for ProgramRun {
     fn output(&self) -> String {
         self.output.text()
     }
+}
+
+fn has_started(proxy: &Proxy) -> bool {
+    !proxy.is_starting() && proxy.state.lock().last_new_use.is_some_and(|at| at.elapsed() >= STARTUP_PAUSE)
 }
 
 /// Deletes the Leases of leader election, so that the next process leads without waiting for them.

@@ -2,6 +2,7 @@
 
 mod count;
 mod driver;
+mod error;
 mod pattern;
 mod ports;
 mod process;

@@ -6,6 +6,7 @@ use kube_api::kinds::Kinds;
 use kube_api_values::json::items;
 use serde_json::Value;
 
+use super::error::InvalidScenario;
 use crate::testing::Change;
 use crate::testing::explore::aliases::denotes;
 use crate::testing::report::mismatch;
@@ -13,31 +14,40 @@ use crate::testing::report::mismatch;
 /// Whether `object` has every field of `pattern`. Each item of a list must match some item, in any order. An
 /// empty list matches only an empty or missing one, and `null` only a missing field.
 pub(super) fn matches(pattern: &Value, object: &Value) -> bool {
-    let items = || object.as_array().into_iter().flatten();
     match pattern {
         Value::Object(members) => members.iter().all(|(key, member)| matches(member, &object[key])),
-        Value::Array(wanted) if wanted.is_empty() => items().next().is_none(),
-        Value::Array(wanted) => wanted.iter().all(|pattern| items().any(|item| matches(pattern, item))),
+        Value::Array(wanted) if wanted.is_empty() => items(object).is_empty(),
+        Value::Array(wanted) => wanted.iter().all(|pattern| matches_any(pattern, items(object))),
         scalar => scalar == object,
     }
 }
 
+fn matches_any(pattern: &Value, items: &[Value]) -> bool {
+    items.iter().any(|item| matches(pattern, item))
+}
+
 /// Whether an object of the pattern's kind matches it, in whichever version it is stored.
 pub(super) fn matches_fields(pattern: &Value, object: &Value) -> bool {
-    let mut members = pattern.as_object().into_iter().flatten();
-    members.all(|(key, member)| key == "apiVersion" || key == "kind" || matches(member, &object[key]))
+    compared_fields(pattern).all(|(key, member)| matches(member, &object[key]))
 }
 
 /// Describes each field of the pattern that the object does not match.
 pub(super) fn mismatches(pattern: &Value, object: &Value) -> Vec<String> {
+    compared_fields(pattern).flat_map(|(key, member)| mismatches_at(key, member, &object[key])).collect()
+}
+
+/// Returns the top-level fields of a pattern, except those that name its type.
+fn compared_fields(pattern: &Value) -> impl Iterator<Item = (&String, &Value)> {
     let members = pattern.as_object().into_iter().flatten();
-    let fields = members.filter(|(key, _)| *key != "apiVersion" && *key != "kind");
-    fields.flat_map(|(key, member)| mismatches_at(key, member, &object[key])).collect()
+    members.filter(|(key, _)| *key != "apiVersion" && *key != "kind")
 }
 
 fn mismatches_at(path: &str, pattern: &Value, actual: &Value) -> Vec<String> {
+    if matches(pattern, actual) {
+        return Vec::new();
+    }
+
     match pattern {
-        _ if matches(pattern, actual) => Vec::new(),
         Value::Object(members) => members
             .iter()
             .flat_map(|(key, member)| mismatches_at(&format!("{path}.{key}"), member, &actual[key]))
@@ -51,7 +61,7 @@ fn mismatches_at(path: &str, pattern: &Value, actual: &Value) -> Vec<String> {
 
 /// Compares with the item of the same `type` or `name`, or else with the closest one.
 fn item_mismatches(path: &str, pattern: &Value, items: &[Value]) -> Vec<String> {
-    if items.iter().any(|item| matches(pattern, item)) {
+    if matches_any(pattern, items) {
         return Vec::new();
     }
 
@@ -74,30 +84,33 @@ pub(super) fn qualified_kind(manifest: &Value) -> String {
 }
 
 /// Returns the kind of a pattern for stored objects. Another version is refused, because its fields may differ.
-pub(super) fn stored_kind<'a>(pattern: &Value, kinds: &'a Kinds) -> Result<&'a str, String> {
+pub(super) fn stored_kind<'a>(pattern: &Value, kinds: &'a Kinds) -> Result<&'a str, InvalidScenario> {
     let name = qualified_kind(pattern);
-    let kind = kinds.iter().find(|kind| denotes(&name, kind));
-    let kind = kind.ok_or_else(|| format!("the cluster does not serve {name}"))?;
+    let Some(kind) = kinds.iter().find(|kind| denotes(&name, kind)) else {
+        return Err(InvalidScenario::UnknownKind(name));
+    };
 
     let stored = kind.storage_api_version();
-    match pattern["apiVersion"].as_str() {
-        Some(version) if version != stored => Err(format!("use the storage version {stored}, not {version}")),
-        _ => Ok(&kind.kind),
+    if let Some(version) = pattern["apiVersion"].as_str()
+        && version != stored
+    {
+        return Err(InvalidScenario::NotStorageVersion { stored, version: version.to_owned() });
     }
+    Ok(&kind.kind)
 }
 
 /// Returns a field of the pattern that no object of the kind ever had. It may be misspelled.
 pub(super) fn unseen_field(pattern: &Value, kind: &str, history: &[Change]) -> Option<String> {
     let objects = history.iter().filter(|change| change.kind == kind).map(|change| &change.object);
-    let seen = BTreeSet::from_iter(objects.flat_map(|object| field_paths(object, "")));
+    let seen: BTreeSet<_> = objects.flat_map(|object| field_paths(object, "")).collect();
 
-    let is_unseen = |path: &String| path != ".apiVersion" && path != ".kind" && !seen.contains(path);
-    field_paths(pattern, "").into_iter().find(is_unseen)
+    let mut paths = field_paths(pattern, "").into_iter();
+    paths.find(|path| path != ".apiVersion" && path != ".kind" && !seen.contains(path))
 }
 
+/// Returns the path of every field, such as `.spec.replicas`. The items of a list share the list's path.
 fn field_paths(value: &Value, prefix: &str) -> Vec<String> {
-    let items = value.as_array().into_iter().flatten();
-    let mut paths = Vec::from_iter(items.flat_map(|item| field_paths(item, prefix)));
+    let mut paths: Vec<_> = items(value).iter().flat_map(|item| field_paths(item, prefix)).collect();
     for (key, member) in value.as_object().into_iter().flatten() {
         let path = format!("{prefix}.{key}");
         paths.extend(field_paths(member, &path));

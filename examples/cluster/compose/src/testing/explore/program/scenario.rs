@@ -13,9 +13,9 @@ use kube_api_values::duration::parse_unsigned;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::count::{CountEntry, CountInvariant};
+use super::count::{CountEntry, CountInvariant, matching};
 use super::driver::ProgramRun;
-use super::pattern::{matches_fields, qualified_kind};
+use super::error::InvalidScenario;
 use super::step::{Step, StepEntry, manifests};
 use crate::testing::TestBuilder;
 use crate::testing::apply::in_file;
@@ -172,7 +172,10 @@ impl Scenario {
 
         explorer.pace = Pace::Real;
         explorer.has_warm_standby = scenario.file.warm_standby;
-        explorer.jobs = scenario.webhook_port().map(|_| NonZeroUsize::MIN);
+        if scenario.webhook_port().is_some() {
+            // Only one run at a time can listen on a fixed port.
+            explorer.jobs = Some(NonZeroUsize::MIN);
+        }
         if let Some((namespace, name)) = scenario.file.service_account.as_deref().map(split_object_name) {
             explorer = explorer.service_account(namespace, name);
         }
@@ -187,13 +190,7 @@ impl Scenario {
 
         for (name, patterns) in self.never.clone() {
             explorer = explorer.invariant(name, move |state| {
-                let occurs = |pattern| {
-                    state
-                        .objects(&qualified_kind(pattern))
-                        .iter()
-                        .any(|object| matches_fields(pattern, object))
-                };
-                Ok(!patterns.iter().any(occurs))
+                Ok(patterns.iter().all(|pattern| matching(state, pattern).next().is_none()))
             });
         }
 
@@ -206,9 +203,14 @@ impl Scenario {
         explorer.settle_time(self.settle_time)
     }
 
-    fn configure(&self, builder: TestBuilder) -> TestBuilder {
-        let builder = self.file.nodes.into_iter().fold(builder, TestBuilder::nodes);
-        let builder = self.level.into_iter().fold(builder, TestBuilder::level);
+    fn configure(&self, mut builder: TestBuilder) -> TestBuilder {
+        if let Some(count) = self.file.nodes {
+            builder = builder.nodes(count);
+        }
+        if let Some(level) = self.level {
+            builder = builder.level(level);
+        }
+
         match self.file.controllers.as_deref() {
             None => builder,
             Some([]) => builder.with(crate::Builder::without_controllers),
@@ -217,7 +219,9 @@ impl Scenario {
     }
 }
 
-fn positive_duration(key: &str, text: &str) -> Result<Duration, String> {
-    let duration = parse_unsigned(text).ok().filter(|duration| !duration.is_zero());
-    duration.ok_or_else(|| format!("{key}: expected a positive duration such as 30s, not {text:?}"))
+fn positive_duration(key: &'static str, text: &str) -> Result<Duration, InvalidScenario> {
+    match parse_unsigned(text) {
+        Ok(duration) if !duration.is_zero() => Ok(duration),
+        _ => Err(InvalidScenario::Duration { key, text: text.to_owned() }),
+    }
 }

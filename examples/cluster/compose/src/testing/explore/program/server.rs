@@ -37,11 +37,12 @@ pub(super) async fn listen(
     let url = format!("https://{}", listener.local_addr()?);
     let ca = workspace.pki.ca_pem();
 
-    let user = &proxy.user;
     // A subject holds one group, and the API server adds `system:authenticated` itself.
-    let groups = user.groups.iter().filter(|group| *group != "system:authenticated").take(1);
-    let identity =
-        workspace.pki.client("operator", &groups.fold(Subject::new(&user.name), Subject::organization))?;
+    let mut subject = Subject::new(&proxy.user.name);
+    if let Some(group) = proxy.user.groups.iter().find(|group| *group != "system:authenticated") {
+        subject = subject.organization(group);
+    }
+    let identity = workspace.pki.client("operator", &subject)?;
     std::fs::write(workspace.kubeconfig(), kubeconfig(&url, ca, &identity, "operator"))?;
 
     let shutdown = CancellationToken::new();
@@ -92,9 +93,10 @@ fn accept_json(headers: &mut HeaderMap) {
     headers.remove(ACCEPT_ENCODING);
 
     let Some(accept) = headers.get(ACCEPT).and_then(|accept| accept.to_str().ok()) else { return };
-    let accept = BINARY_TYPES
-        .iter()
-        .fold(accept.to_owned(), |accept, binary| accept.replace(binary, "application/json"));
+    let mut accept = accept.to_owned();
+    for binary in BINARY_TYPES {
+        accept = accept.replace(binary, "application/json");
+    }
     if let Ok(accept) = accept.try_into() {
         headers.insert(ACCEPT, accept);
     }

@@ -8,14 +8,15 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
+use super::error::InvalidScenario;
 use super::pattern::{matches_fields, mismatches, qualified_kind};
+use crate::testing::TestCluster;
 use crate::testing::apply::read_manifests;
 use crate::testing::explore::aliases::denotes;
 use crate::testing::explore::step_gate;
 use crate::testing::readiness::{is_ready, unready_field};
 use crate::testing::report::failure_report;
 use crate::testing::wait::split_object_name;
-use crate::testing::{Change, TestCluster};
 use crate::{Error, Failure, Result, explained};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -102,7 +103,7 @@ impl StepEntry {
         };
 
         if objects.iter().any(|object| object["metadata"]["name"].as_str().is_none_or(str::is_empty)) {
-            return Err("an object has no name".into());
+            return Err(InvalidScenario::MissingName.into());
         }
         Ok(objects
             .into_iter()
@@ -115,22 +116,23 @@ impl ObjectStep {
     /// Repeats the step until it is done. The operator's webhooks and CRDs may be unavailable for a while.
     pub(super) async fn run(&self, cluster: &TestCluster, timeout: Duration) -> Result<(), Failure> {
         let start = Instant::now();
-        loop {
+        let cause = loop {
             let is_late = start.elapsed() >= timeout;
-            let cause = match self.attempt(cluster).await {
+            match self.attempt(cluster).await {
                 Ok(true) => return Ok(()),
-                Ok(false) if is_late => format!("timed out{}", self.diagnose(cluster).await?),
-                Err(error) if is_late || !is_transient(&error) => format!("failed\n{}", explained(&error)),
-                _ => {
-                    sleep(POLL_INTERVAL).await;
-                    continue;
+                Ok(false) if is_late => break format!("timed out{}", self.diagnose(cluster).await?),
+                Err(error) if is_late || !is_transient(&error) => {
+                    break format!("failed\n{}", explained(&error));
                 }
-            };
-            let kind = qualified_kind(&self.manifest);
-            return Err(format!("step {} ({kind}/{}) {cause}", self.number, self.name()).into());
-        }
+                Ok(false) | Err(_) => sleep(POLL_INTERVAL).await,
+            }
+        };
+
+        let kind = qualified_kind(&self.manifest);
+        Err(format!("step {} ({kind}/{}) {cause}", self.number, self.name()).into())
     }
 
+    /// Tries the step once, and returns whether it is done.
     async fn attempt(&self, cluster: &TestCluster) -> Result<bool> {
         let Some(resource) = self.resource(cluster) else { return Ok(false) };
         let api = cluster.dynamic_api(&resource, self.namespace());
@@ -143,28 +145,35 @@ impl ObjectStep {
                 api.patch(name, &PatchParams::default().validation_strict(), &Patch::Merge(&self.manifest))
                     .await?;
             }
-            Action::Delete => drop(api.delete(name, &DeleteParams::background()).await?),
+            Action::Delete => {
+                api.delete(name, &DeleteParams::background()).await?;
+            }
             Action::WaitFor => return Ok(matches_fields(&self.manifest, &get().await?)),
             Action::WaitReady => return Ok(is_ready(&get().await?)),
-            Action::WaitDeleted if get().await?.is_null() => self.ensure_existed(cluster, &resource).await?,
-            Action::WaitDeleted => return Ok(false),
+            Action::WaitDeleted => {
+                if !get().await?.is_null() {
+                    return Ok(false);
+                }
+                self.ensure_existed(cluster, &resource).await?;
+            }
         }
         Ok(true)
     }
 
     /// Fails if the history is complete and lacks the object, so that a wrong name does not count as deleted.
     async fn ensure_existed(&self, cluster: &TestCluster, resource: &ApiResource) -> Result<()> {
-        let is_object = |change: &Change| {
-            change.kind == resource.kind
-                && change.name == self.name()
-                && ["", self.namespace()].contains(&change.namespace.as_str())
-        };
-        if cluster.history().await.is_ok_and(|history| !history.iter().any(is_object)) {
+        let Ok(history) = cluster.history().await else { return Ok(()) };
+
+        let has_existed = history
+            .iter()
+            .any(|change| change.kind == resource.kind && change.is_named(self.namespace(), self.name()));
+        if !has_existed {
             return Err(Error::Invalid("the object never existed: check its name and namespace".to_owned()));
         }
         Ok(())
     }
 
+    /// Returns the text that follows "timed out" in the step's error.
     async fn diagnose(&self, cluster: &TestCluster) -> Result<String> {
         let Some(resource) = self.resource(cluster) else {
             return Ok(": the cluster does not serve this kind".to_owned());
@@ -173,7 +182,7 @@ impl ObjectStep {
         let mut lines = match self.action {
             _ if object.is_null() => Vec::new(),
             Action::WaitFor => mismatches(&self.manifest, &object),
-            Action::WaitReady => Vec::from_iter(unready_field(&object)),
+            Action::WaitReady => unready_field(&object).into_iter().collect(),
             _ => Vec::new(),
         };
 
@@ -213,13 +222,16 @@ pub(super) fn manifests(dir: &Path, source: &Value) -> Result<Vec<Value>, Failur
     };
 
     if objects.iter().any(|object| !object["kind"].is_string()) {
-        return Err(format!("{source}: a manifest has no kind").into());
+        return Err(InvalidScenario::MissingKind(source.to_string()).into());
     }
     Ok(objects)
 }
 
-fn reference(text: &str) -> Result<Value, String> {
-    let (kind, name) = text.split_once('/').ok_or_else(|| format!("expected KIND/NAME, not {text:?}"))?;
+/// Converts `KIND/[NAMESPACE/]NAME` into a manifest that has only those fields.
+fn reference(text: &str) -> Result<Value, InvalidScenario> {
+    let Some((kind, name)) = text.split_once('/') else {
+        return Err(InvalidScenario::ObjectReference(text.to_owned()));
+    };
     let (namespace, name) = split_object_name(name);
     Ok(json!({"kind": kind, "metadata": {"namespace": namespace, "name": name}}))
 }

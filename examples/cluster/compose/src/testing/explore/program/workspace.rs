@@ -47,7 +47,10 @@ impl Workspace {
         fs::write(certs.join("ca.crt"), pki.ca_pem())?;
 
         let ports = Ports::default();
-        let webhook_port = webhook_port.map_or_else(|| ports.reserve(), Ok)?;
+        let webhook_port = match webhook_port {
+            Some(port) => port,
+            None => ports.reserve()?,
+        };
         Ok(Self { dir, ports, pki, serving, webhook_port })
     }
 
@@ -68,9 +71,13 @@ impl Workspace {
             _ => None,
         };
 
-        let configs = webhooks.into_iter().flatten().filter_map(|webhook| webhook.get_mut("clientConfig"));
         let mut count = 0;
-        for config in configs.filter(|config| config["service"].is_object()) {
+        for webhook in webhooks.unwrap_or_default() {
+            let Some(config) = webhook.get_mut("clientConfig") else { continue };
+            if !config["service"].is_object() {
+                continue;
+            }
+
             let path = config["service"]["path"].as_str().unwrap_or_default();
             let url = format!("https://127.0.0.1:{}{path}", self.webhook_port);
             *config = json!({"url": url, "caBundle": ByteString(self.pki.ca_pem().into())});
