@@ -61,7 +61,8 @@ impl ShimClient {
     /// Returns [`Error::Unavailable`] if the shim is gone.
     pub async fn report(&self) -> Result<ShimStatus> {
         let mut stream = self.connect().await?;
-        match request_with_timeout(&mut stream, &Request::Report).await?.0 {
+        let (reply, _) = request_with_timeout(&mut stream, &Request::Report).await?;
+        match reply {
             Reply::Report(report) => Ok(report),
             other => Err(Error::Failed(format!("pod supervisor: unexpected response {other:?}"))),
         }
@@ -85,6 +86,7 @@ impl ShimClient {
     /// the data in frames.
     pub(crate) async fn forward(&self, port: u16) -> Result<ShimStream> {
         match self.stream(&Request::Connect { port }).await {
+            // A shim of an earlier release says only in this text that it does not know the request.
             Err(Error::Failed(reason)) if reason.starts_with(MALFORMED_REQUEST) => {
                 self.stream(&Request::Forward { port }).await
             }
@@ -202,9 +204,7 @@ impl ShimStream {
         let (kind, payload) = read_frame(&mut self.reader).await?;
         Frame::decode(kind, payload)
     }
-}
 
-impl ShimStream {
     /// Closes the connection, even if clones of its [`writer`](Self::writer) still exist.
     pub async fn close(self) {
         // Ignore the error: the shim may already have closed the connection.

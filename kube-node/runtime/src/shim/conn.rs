@@ -77,9 +77,15 @@ impl ShimConnection {
 
     /// Sends `bytes` with a file descriptor. That cannot be queued, so a peer that is not reading is disconnected.
     pub(super) fn send_with_descriptor(&mut self, bytes: &[u8], passed: BorrowedFd<'_>) {
-        match self.output.is_empty().then(|| descriptor::send(&self.socket, bytes, passed)) {
-            Some(Ok(sent)) => self.send_bytes(bytes.get(sent..).unwrap_or_default()),
-            _ => self.dead = true,
+        if !self.output.is_empty() {
+            self.dead = true;
+            return;
+        }
+
+        match descriptor::send(&self.socket, bytes, passed) {
+            // The descriptor went with the first byte, so the rest can be queued as usual.
+            Ok(sent) => self.send_bytes(bytes.get(sent..).unwrap_or_default()),
+            Err(_) => self.dead = true,
         }
     }
 
@@ -103,6 +109,8 @@ impl ShimConnection {
                 }
             }
         }
+
+        // Free the buffer, so that an idle connection holds no memory.
         self.output = Vec::new();
     }
 

@@ -69,26 +69,37 @@ pub(super) fn run(config: Option<&Path>, release_memory: fn()) -> i32 {
 
 /// Reports the startup status on stdout. The kubelet stops reading after this line.
 fn report_status(text: &str) {
-    let _ignored = writeln!(io::stdout(), "\n{text}").and_then(|()| io::stdout().flush());
+    // The write fails if the kubelet has exited, which the shim must survive.
+    let _ = writeln!(io::stdout(), "\n{text}").and_then(|()| io::stdout().flush());
 }
 
+/// Sets up the shim's process, the pod's namespaces and the socket from the configuration file at `path`.
 fn prepare(path: &Path) -> io::Result<ShimServer> {
     let config: ShimConfig = serde_json::from_slice(&fs::read(path)?)?;
+
     // `setsid` fails only if this process already is a session or process group leader, so ignore the error.
-    let _session = setsid();
-    let _named = rustix::thread::set_name(c"kube-shim");
+    let _ = setsid();
+    // The shim works without its name, so a failure to set it is ignored.
+    let _ = rustix::thread::set_name(c"kube-shim");
+    // Container processes are the shim's grandchildren, and only a subreaper inherits them.
     set_child_subreaper(Some(getpid()))?;
+
     let hierarchies = CgroupHierarchies::detect()?;
     hierarchies.create(&config.cgroup)?;
     hierarchies.add_process(&config.cgroup, getpid())?;
     // Make the shim one of the last OOM kill candidates. This needs a privilege that not every host grants.
-    let _ignored = fs::write("/proc/self/oom_score_adj", "-998");
+    let _ = fs::write("/proc/self/oom_score_adj", "-998");
     limit_processes_without_cgroup(&hierarchies)?;
     std::env::set_current_dir("/")?;
-    let node_network = config.netns.as_ref().map(|_| File::open("/proc/thread-self/ns/net")).transpose()?;
+
+    // Hooks run in the node's network namespace, so open it before leaving it.
+    let node_network =
+        if config.netns.is_some() { Some(File::open("/proc/thread-self/ns/net")?) } else { None };
     let users = set_up_namespaces(&config)?;
+
     let (_dir, socket) = short_socket_path(&config.dir.join(SOCKET_NAME))?;
-    let _stale = fs::remove_file(&socket);
+    // Usually there is no stale socket, and `bind` reports one that could not be removed.
+    let _ = fs::remove_file(&socket);
     let listener = UnixListener::bind(&socket)?;
     fs::set_permissions(socket, Permissions::from_mode(0o600))?;
     ShimServer::new(config, listener, hierarchies, users, NodeNamespaces(node_network))
@@ -112,11 +123,18 @@ fn set_up_namespaces(config: &ShimConfig) -> io::Result<Option<UserNamespace>> {
     flags.set(Namespaces::NEWNET, config.netns.is_some());
     flags.set(Namespaces::NEWIPC, !config.host_ipc);
     flags.set(Namespaces::NEWUTS, config.hostname.is_some());
-    let users = config.users.map(|ids| UserNamespace::create(ids, flags, &config.sysctls)).transpose()?;
-    if users.is_none() {
+
+    // A pod's user namespace must own its other namespaces, so they are created together.
+    let users = if let Some(ids) = config.users {
+        Some(UserNamespace::create(ids, flags, &config.sysctls)?)
+    } else {
         unshare(flags)?;
-        config.sysctls.iter().try_for_each(|(name, value)| set_sysctl(name, value))?;
-    }
+        for (name, value) in &config.sysctls {
+            set_sysctl(name, value)?;
+        }
+        None
+    };
+
     if let Some(netns) = &config.netns {
         File::create(netns)?;
         mount_bind("/proc/thread-self/ns/net", netns)?;

@@ -74,40 +74,59 @@ impl ForkRequest<'_> {
     }
 
     fn report_failure(&self, error: &io::Error) {
-        let stdout = self.stdout.try_clone_to_owned().map(File::from);
-        let _ignored = stdout.and_then(|mut stdout| writeln!(stdout, "{FAILED_PREFIX}fork: {error}"));
+        // Without this message the kubelet still sees the pipe close, and reports that the shim exited early.
+        if let Ok(stdout) = self.stdout.try_clone_to_owned() {
+            let _ = writeln!(File::from(stdout), "{FAILED_PREFIX}fork: {error}");
+        }
     }
+}
+
+/// A forked shim that has not been reaped yet.
+struct ForkedShim {
+    pid: Pid,
+    pidfd: OwnedFd,
 }
 
 /// Serves requests until the socket is closed.
 pub(super) fn run(release_memory: fn()) -> io::Result<()> {
-    let _named = rustix::thread::set_name(c"kube-fork");
-    let mut shims: Vec<(Pid, OwnedFd)> = Vec::new();
+    // The server works without its name, so a failure to set it is ignored.
+    let _ = rustix::thread::set_name(c"kube-fork");
+
+    let mut shims: Vec<ForkedShim> = Vec::new();
     loop {
         let has_request = wait_for_event(&shims)?;
         while let Ok(Some((exited, _))) = wait(WaitOptions::NOHANG) {
-            shims.retain(|(pid, _)| *pid != exited);
+            shims.retain(|shim| shim.pid != exited);
         }
         if !has_request {
             continue;
         }
+
         let mut buffer = [0; MAX_PATH_BYTES];
         let (config, streams) = receive(&mut buffer)?;
         let [stdout, stderr] = streams.as_slice() else { return Ok(()) };
         let request = ForkRequest { config, stdout: stdout.as_fd(), stderr: stderr.as_fd() };
+
         match sys::fork(|| std::process::exit(request.run_shim(release_memory))) {
-            // A shim without a pidfd is reaped at the next event.
-            Ok(pid) => shims.extend(pidfd_open(pid, PidfdFlags::empty()).map(|pidfd| (pid, pidfd))),
+            Ok(pid) => {
+                // A shim without a pidfd is reaped at the next event.
+                if let Ok(pidfd) = pidfd_open(pid, PidfdFlags::empty()) {
+                    shims.push(ForkedShim { pid, pidfd });
+                }
+            }
             Err(error) => request.report_failure(&error),
         }
     }
 }
 
 /// Waits until a shim exits or the socket is readable, and returns whether it is readable.
-fn wait_for_event(shims: &[(Pid, OwnedFd)]) -> io::Result<bool> {
-    let sources = [stdin()].into_iter().chain(shims.iter().map(|(_, pidfd)| pidfd.as_fd()));
-    let mut fds = Vec::from_iter(sources.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN)));
-    if retry_on_intr(|| poll(&mut fds, shims.is_empty().then_some(&IDLE_TIMEOUT)))? == 0 {
+fn wait_for_event(shims: &[ForkedShim]) -> io::Result<bool> {
+    let mut fds = vec![PollFd::from_borrowed_fd(stdin(), PollFlags::IN)];
+    fds.extend(shims.iter().map(|shim| PollFd::new(&shim.pidfd, PollFlags::IN)));
+
+    let timeout = if shims.is_empty() { Some(&IDLE_TIMEOUT) } else { None };
+    let ready_count = retry_on_intr(|| poll(&mut fds, timeout))?;
+    if ready_count == 0 {
         // Exiting here could lose a request. This way the kubelet's next `send` fails, and a request that has
         // just arrived is still served.
         shutdown(stdin(), Shutdown::Read)?;
@@ -145,10 +164,17 @@ fn set_command_line(config: &Path) -> io::Result<()> {
 
 /// Returns the address and size of the command line from `arg_start` and `arg_end` in `/proc/PID/stat`.
 fn argument_area(stat: &str) -> Option<(u64, usize)> {
-    let mut fields = stat.rsplit(')').next()?.split_whitespace().skip(45).map(str::parse::<u64>);
-    let start = fields.next()?.ok()?;
-    let end = fields.next()?.ok()?;
-    Some((start, end.checked_sub(start)?.try_into().ok()?))
+    /// The number of fields between the command name and `arg_start`.
+    const FIELDS_BEFORE_ARG_START: usize = 45;
+
+    // The command name is in parentheses, and may itself contain spaces and parentheses.
+    let after_name = stat.rsplit(')').next()?;
+    let mut fields = after_name.split_whitespace().skip(FIELDS_BEFORE_ARG_START);
+    let start: u64 = fields.next()?.parse().ok()?;
+    let end: u64 = fields.next()?.parse().ok()?;
+
+    let size = usize::try_from(end.checked_sub(start)?).ok()?;
+    Some((start, size))
 }
 
 #[cfg(test)]

@@ -71,9 +71,14 @@ impl ShimLauncher {
 
     fn fork(&self, request: ForkRequest<'_>) -> io::Result<CancellationToken> {
         let mut current = self.fork_server.lock();
-        if let Some(server) = current.as_ref().filter(|server| request.send(server.socket.as_fd()).is_ok()) {
-            return Ok(server.kill.clone());
+        if let Some(server) = current.as_ref() {
+            let sent = request.send(server.socket.as_fd());
+            if sent.is_ok() {
+                return Ok(server.kill.clone());
+            }
         }
+
+        // There is no server, or it takes no more requests. The new one finds this request waiting in its socket.
         let (socket, server_end) =
             socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
         request.send(socket.as_fd())?;
@@ -93,11 +98,14 @@ impl ShimLauncher {
         command.arg0(name).args(&self.args).arg(last_arg).env_clear();
         close_inherited_files(command.as_std_mut());
         let mut child = command.stdin(stdin).stdout(stdout).stderr(stderr).spawn()?;
+
         let kill = CancellationToken::new();
         let killed = kill.clone();
         tokio::spawn(async move {
-            if killed.run_until_cancelled(child.wait()).await.is_none() {
-                let _exited = child.kill().await;
+            let exit = killed.run_until_cancelled(child.wait()).await;
+            if exit.is_none() {
+                // Ignore the error: the process may have just exited.
+                let _ = child.kill().await;
             }
         });
         Ok(kill)
@@ -110,25 +118,34 @@ async fn start_with(
     config: &ShimConfig,
     launch: impl FnOnce(ForkRequest<'_>) -> io::Result<CancellationToken>,
 ) -> Result<ShimClient> {
-    let launched = || {
-        let file = config.dir.join("shim.json");
-        replace_unsynced(&file, &serde_json::to_vec(config)?)?;
-        let log = create_private_file(&config.dir.join("shim.log"))?;
-        let (reader, writer) = io::pipe()?;
-        let status = pipe::Receiver::from_owned_fd(reader.into())?;
-        let kill = launch(ForkRequest { config: &file, stdout: writer.as_fd(), stderr: log.as_fd() })?;
-        io::Result::Ok((status, kill))
-    };
     let context = format!("start the supervisor in {}", config.dir.display());
-    let (status, kill) = launched().map_err(Error::io(context))?;
-    let failure = timeout(REQUEST_TIMEOUT, read_startup_failure(status)).await.unwrap_or_else(|_| {
-        kill.cancel();
-        Some(timeout_message())
-    });
-    match failure {
-        None => Ok(ShimClient::new(&config.dir)),
-        Some(reason) => Err(Error::Failed(format!("pod supervisor: {reason}"))),
-    }
+    let (stdout, kill) = write_files_and_launch(config, launch).map_err(Error::io(context))?;
+
+    let reason = match timeout(REQUEST_TIMEOUT, read_startup_failure(stdout)).await {
+        Ok(None) => return Ok(ShimClient::new(&config.dir)),
+        Ok(Some(reason)) => reason,
+        Err(_elapsed) => {
+            kill.cancel();
+            timeout_message()
+        }
+    };
+    Err(Error::Failed(format!("pod supervisor: {reason}")))
+}
+
+/// Returns the launched shim's stdout, and the token that `launch` returned.
+fn write_files_and_launch(
+    config: &ShimConfig,
+    launch: impl FnOnce(ForkRequest<'_>) -> io::Result<CancellationToken>,
+) -> io::Result<(pipe::Receiver, CancellationToken)> {
+    let config_file = config.dir.join("shim.json");
+    replace_unsynced(&config_file, &serde_json::to_vec(config)?)?;
+    let log = create_private_file(&config.dir.join("shim.log"))?;
+
+    // This process's copy of `writer` is closed on return, so that the pipe ends if the shim dies.
+    let (reader, writer) = io::pipe()?;
+    let stdout = pipe::Receiver::from_owned_fd(reader.into())?;
+    let kill = launch(ForkRequest { config: &config_file, stdout: writer.as_fd(), stderr: log.as_fd() })?;
+    Ok((stdout, kill))
 }
 
 /// Returns why the shim failed to start, or `None` once it is ready.

@@ -5,7 +5,7 @@
 //! capabilities, open files and access to the host filesystem.
 
 use std::fs::{self, File};
-use std::io::{self, PipeReader, Read, Write, pipe};
+use std::io::{self, PipeReader, PipeWriter, Read, Write, pipe};
 use std::os::fd::AsFd;
 use std::path::Path;
 
@@ -24,30 +24,47 @@ use super::sys::{Namespaces, close_all_but, fork, unshare};
 /// An intermediate process creates that namespace, because a shim in a user namespace could not return to the
 /// host's. When it exits, the shim becomes the parent of the pause process.
 pub(super) fn start(dir: &Path) -> io::Result<()> {
-    let (mut failure, writer) = pipe()?;
-    let (adopted, mut notifier) = pipe()?;
-    let report = |error: io::Error| _ = write!(&writer, "kube-pause: {error}");
+    let (mut failure_reader, failure_writer) = pipe()?;
+    let (adopted_reader, mut adopted_writer) = pipe()?;
     let intermediate = fork(|| {
-        let pause = unshare(Namespaces::NEWPID).and_then(|()| {
-            fork(|| {
-                let Err(error) = run(dir, &adopted);
-                report(error);
-            })
-        });
-        pause.and_then(|pause| link_namespace(dir, pause)).unwrap_or_else(report);
+        if let Err(error) = run_intermediate(dir, &adopted_reader, &failure_writer) {
+            report_failure(&failure_writer, &error);
+        }
     })?;
-    drop(writer);
+    drop(failure_writer);
+
     waitpid(Some(intermediate), WaitOptions::empty())?;
-    notifier.write_all(&[0])?;
+    adopted_writer.write_all(&[0])?;
+
     // The pipe reaches EOF once the pause process has dropped its privileges and files. No container may
     // start before that.
-    let mut text = String::new();
-    if failure.read_to_string(&mut text)? > 0 { Err(io::Error::other(text)) } else { Ok(()) }
+    let mut failure = String::new();
+    failure_reader.read_to_string(&mut failure)?;
+    if !failure.is_empty() {
+        return Err(io::Error::other(failure));
+    }
+    Ok(())
+}
+
+/// Creates the PID namespace, and forks the pause process into it.
+fn run_intermediate(dir: &Path, adopted: &PipeReader, failures: &PipeWriter) -> io::Result<()> {
+    unshare(Namespaces::NEWPID)?;
+    let pause = fork(|| {
+        let Err(error) = run(dir, adopted);
+        report_failure(failures, &error);
+    })?;
+    link_namespace(dir, pause)
+}
+
+fn report_failure(mut failures: &PipeWriter, error: &io::Error) {
+    // The write fails only if the shim is gone.
+    let _ = write!(failures, "kube-pause: {error}");
 }
 
 fn link_namespace(dir: &Path, pause: Pid) -> io::Result<()> {
     let path = dir.join("pid");
-    let _stale = fs::remove_file(&path);
+    // Usually there is no stale link, and `symlink` reports one that could not be removed.
+    let _ = fs::remove_file(&path);
     std::os::unix::fs::symlink(format!("/proc/{}/ns/pid", pause.as_raw_pid()), path)
 }
 
@@ -56,12 +73,16 @@ fn run(dir: &Path, mut adopted: &PipeReader) -> io::Result<std::convert::Infalli
     set_name(c"kube-pause")?;
     let null = File::options().read(true).write(true).open("/dev/null")?;
     container::drop_privileges_and_rootfs(dir).map_err(io::Error::other)?;
+
+    // Wait until the shim is the parent, or the intermediate process's exit would trigger the death signal.
     adopted.read_exact(&mut [0])?;
     set_parent_process_death_signal(Some(Signal::KILL))?;
+
     dup2_stdin(&null)?;
     dup2_stdout(&null)?;
     dup2_stderr(&null)?;
     close_all_but(null.as_fd())?;
+
     loop {
         // With no children `waitid` fails immediately, so sleep before retrying. The pause process is killed
         // when the shim exits.

@@ -22,19 +22,20 @@ pub(crate) const HEADER_LEN: usize = 5;
 /// The start of the failure with which a shim of any version replies to a request that it does not know.
 pub(crate) const MALFORMED_REQUEST: &str = "malformed request";
 
-/// The type of a frame's payload.
+/// The type of a frame's payload. The discriminant is its code on the wire, which running shims rely on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
 pub(crate) enum FrameKind {
-    Control,
-    Stdin,
-    StdinEof,
-    Stdout,
-    Stderr,
-    Resize,
-    Exit,
-    Event,
-    Data,
-    DataEof,
+    Control = 0,
+    Stdin = 1,
+    StdinEof = 2,
+    Stdout = 3,
+    Stderr = 4,
+    Resize = 5,
+    Exit = 6,
+    Event = 7,
+    Data = 8,
+    DataEof = 9,
 }
 
 impl FrameKind {
@@ -52,11 +53,11 @@ impl FrameKind {
     ];
 
     fn code(self) -> u8 {
-        Self::ALL.iter().position(|kind| *kind == self).map_or(0, |at| u8::try_from(at).unwrap_or(0))
+        self as u8
     }
 
     fn from_code(code: u8) -> Option<Self> {
-        Self::ALL.get(usize::from(code)).copied()
+        Self::ALL.into_iter().find(|kind| kind.code() == code)
     }
 }
 
@@ -86,7 +87,6 @@ pub enum Frame {
 
 impl Frame {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let json = |value: serde_json::Result<Vec<u8>>| value.unwrap_or_default();
         match self {
             Frame::Stdin(data) => encode(FrameKind::Stdin, data),
             Frame::StdinEof => encode(FrameKind::StdinEof, &[]),
@@ -95,8 +95,8 @@ impl Frame {
             Frame::Resize(columns, rows) => {
                 encode(FrameKind::Resize, &[columns.to_be_bytes(), rows.to_be_bytes()].concat())
             }
-            Frame::Exit(exit) => encode(FrameKind::Exit, &json(serde_json::to_vec(exit))),
-            Frame::Event(event) => encode(FrameKind::Event, &json(serde_json::to_vec(event))),
+            Frame::Exit(exit) => encode(FrameKind::Exit, &serde_json::to_vec(exit).unwrap_or_default()),
+            Frame::Event(event) => encode(FrameKind::Event, &serde_json::to_vec(event).unwrap_or_default()),
             Frame::Data(data) => encode(FrameKind::Data, data),
             Frame::DataEof => encode(FrameKind::DataEof, &[]),
         }
@@ -133,9 +133,13 @@ pub(crate) fn encode(kind: FrameKind, payload: &[u8]) -> Vec<u8> {
 
 /// Parses a frame header into its kind and payload length, or returns `None` if it is invalid.
 pub(crate) fn parse_header(header: [u8; HEADER_LEN]) -> Option<(FrameKind, usize)> {
-    let [code, a, b, c, d] = header;
-    let length = usize::try_from(u32::from_be_bytes([a, b, c, d])).ok()?;
-    (length <= MAX_FRAME_BYTES).then_some((FrameKind::from_code(code)?, length))
+    let [code, length_bytes @ ..] = header;
+    let kind = FrameKind::from_code(code)?;
+    let length = usize::try_from(u32::from_be_bytes(length_bytes)).ok()?;
+    if length > MAX_FRAME_BYTES {
+        return None;
+    }
+    Some((kind, length))
 }
 
 /// A shim's configuration, read as JSON from the file named by its last argument.

@@ -16,8 +16,8 @@ use std::collections::BTreeMap;
 
 use kube_node_host::oci::Seccomp;
 
-use arch::{HOST_ARCHES, SyscallArch};
-use instruction::{KILL_PROCESS, jump_if_equal, load, ret, skip};
+use arch::HOST_ARCHES;
+use instruction::{ARCH_OFFSET, KILL_PROCESS, jump_if_equal, load, ret, skip};
 use verdict::{SyscallRules, is_permissive};
 
 pub(super) use instruction::ClassicBpfInstruction;
@@ -32,25 +32,43 @@ pub(super) struct SeccompFilter {
     pub(super) flags: libc::c_ulong,
 }
 
+/// The reason why a seccomp profile cannot be compiled. The messages are meant for the profile's author.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CompileError {
+    #[error("seccomp is not supported on this architecture")]
+    UnsupportedArchitecture,
+    #[error("the seccomp profile does not allow execve, which starts the container's program")]
+    ExecveDenied,
+    #[error("unknown seccomp flag {name:?}")]
+    UnknownFlag { name: String },
+    #[error("a system call has no argument {index}")]
+    NoSuchArgument { index: u32 },
+    #[error("too many conditions about a system call")]
+    TooManyConditions,
+    #[error("the seccomp profile is too large")]
+    JumpTooFar,
+    #[error("the seccomp profile makes {count} instructions, {max} at most", max = MAX_INSTRUCTIONS)]
+    TooManyInstructions { count: usize },
+}
+
 impl SeccompFilter {
-    /// Compiles a seccomp profile. Error messages are meant for the profile's author.
-    pub(super) fn compile(profile: &Seccomp) -> Result<Self, String> {
+    /// Compiles a seccomp profile for this host's architectures.
+    pub(super) fn compile(profile: &Seccomp) -> Result<Self, CompileError> {
         let rules = SyscallRules::by_name(profile);
-        let allows_execve =
-            rules.get("execve").map_or(is_permissive(profile.default_action), |r| r.can_permit(profile));
+
         // Reject a seccomp profile that forbids `execve`: once the filter is installed, the container could
         // neither start nor report why.
+        let allows_execve = match rules.get("execve") {
+            Some(execve_rules) => execve_rules.can_permit(profile),
+            None => is_permissive(profile.default_action),
+        };
         if !allows_execve {
-            return Err(
-                "the seccomp profile does not allow execve, which starts the container's program".to_owned()
-            );
+            return Err(CompileError::ExecveDenied);
         }
+
         let program = build_program(profile, &rules)?;
-        let length = program.len();
-        if length > MAX_INSTRUCTIONS {
-            return Err(format!(
-                "the seccomp profile makes {length} instructions, {MAX_INSTRUCTIONS} at most"
-            ));
+        if program.len() > MAX_INSTRUCTIONS {
+            return Err(CompileError::TooManyInstructions { count: program.len() });
         }
         Ok(Self { program, flags: flags(profile)? })
     }
@@ -64,31 +82,39 @@ pub(super) fn host_architectures() -> Vec<String> {
 fn build_program(
     profile: &Seccomp,
     rules: &BTreeMap<&str, SyscallRules<'_>>,
-) -> Result<Vec<ClassicBpfInstruction>, String> {
-    let native = HOST_ARCHES.first().ok_or("seccomp is not supported on this architecture")?;
-    let is_enabled = |candidate: &&SyscallArch| {
-        candidate.name == native.name || profile.architectures.iter().any(|name| name == candidate.name)
-    };
-    let mut program = vec![load(4)];
-    for arch in HOST_ARCHES.iter().filter(is_enabled) {
-        let part = arch.compile_section(profile, rules)?;
-        program.extend([jump_if_equal(arch.audit_arch, 1, 0), skip(part.len())?]);
-        program.extend(part);
+) -> Result<Vec<ClassicBpfInstruction>, CompileError> {
+    let native = HOST_ARCHES.first().ok_or(CompileError::UnsupportedArchitecture)?;
+
+    let mut program = vec![load(ARCH_OFFSET)];
+    for arch in HOST_ARCHES {
+        let is_enabled =
+            arch.name == native.name || profile.architectures.iter().any(|name| name == arch.name);
+        if !is_enabled {
+            continue;
+        }
+
+        // A section can be longer than a conditional jump reaches, so an unconditional one skips it.
+        let section = arch.compile_section(profile, rules)?;
+        program.extend([jump_if_equal(arch.audit_arch, 1, 0), skip(section.len())?]);
+        program.extend(section);
     }
     program.push(ret(KILL_PROCESS));
     Ok(program)
 }
 
 /// Converts a profile's flags to the kernel's `SECCOMP_FILTER_FLAG_*` bits.
-fn flags(profile: &Seccomp) -> Result<libc::c_ulong, String> {
-    let flag = |name: &String| match name.as_str() {
-        // `TSYNC` is unnecessary, because the process is single-threaded when the filter is installed.
-        "SECCOMP_FILTER_FLAG_TSYNC" => Ok(0),
-        "SECCOMP_FILTER_FLAG_LOG" => Ok(libc::SECCOMP_FILTER_FLAG_LOG),
-        "SECCOMP_FILTER_FLAG_SPEC_ALLOW" => Ok(libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW),
-        other => Err(format!("unknown seccomp flag {other:?}")),
-    };
-    profile.flags.iter().try_fold(0, |all, name| Ok(all | flag(name)?))
+fn flags(profile: &Seccomp) -> Result<libc::c_ulong, CompileError> {
+    let mut bits = 0;
+    for name in &profile.flags {
+        match name.as_str() {
+            // `TSYNC` is unnecessary, because the process is single-threaded when the filter is installed.
+            "SECCOMP_FILTER_FLAG_TSYNC" => {}
+            "SECCOMP_FILTER_FLAG_LOG" => bits |= libc::SECCOMP_FILTER_FLAG_LOG,
+            "SECCOMP_FILTER_FLAG_SPEC_ALLOW" => bits |= libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW,
+            _ => return Err(CompileError::UnknownFlag { name: name.clone() }),
+        }
+    }
+    Ok(bits)
 }
 
 /// Returns the action for syscalls that are newer than any the profile lists.

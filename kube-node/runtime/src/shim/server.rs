@@ -22,7 +22,7 @@ use super::conn::{ShimConnection, ShimConnectionKind};
 use super::container::NodeNamespaces;
 use super::log::LogStream;
 use super::protocol::{
-    Event, Exit, Frame, FrameKind, MALFORMED_REQUEST, Reply, ShimConfig, ShimStatus, Streams, encode,
+    Event, Exit, Frame, FrameKind, MALFORMED_REQUEST, Reply, ShimConfig, ShimStatus, encode,
 };
 use super::task::ShimProcess;
 use super::users::UserNamespace;
@@ -41,6 +41,14 @@ enum PollToken {
     Output(u64, LogStream),
 }
 
+/// The OCI bundle and the cgroup with which a container was started.
+#[derive(Debug)]
+struct ContainerPaths {
+    bundle: PathBuf,
+    cgroup: String,
+}
+
+/// The state of one pod's shim.
 #[derive(Debug)]
 pub(super) struct ShimServer {
     config: ShimConfig,
@@ -49,9 +57,12 @@ pub(super) struct ShimServer {
     users: Option<UserNamespace>,
     node: NodeNamespaces,
     conns: BTreeMap<u64, ShimConnection>,
+    /// The processes whose exit has not been reported yet.
     tasks: BTreeMap<u64, ShimProcess>,
-    bundles: BTreeMap<String, (PathBuf, String)>,
+    /// The containers that have been started and not deleted, by ID.
+    containers: BTreeMap<String, ContainerPaths>,
     report: ShimStatus,
+    /// The last ID that was given to a connection or a task.
     last_id: u64,
     /// Set once shutdown has begun. Lists the connections to reply to when all tasks have exited.
     shutdown: Option<Vec<u64>>,
@@ -77,7 +88,7 @@ impl ShimServer {
             node,
             conns: BTreeMap::new(),
             tasks: BTreeMap::new(),
-            bundles: BTreeMap::new(),
+            containers: BTreeMap::new(),
             report,
             last_id: 0,
             shutdown: None,
@@ -96,7 +107,9 @@ impl ShimServer {
             self.reap();
             self.finish_tasks();
             self.remove_closed_conns();
-            if self.release_at.take_if(|at| *at <= Instant::now()).is_some() {
+
+            if self.release_at.is_some_and(|at| at <= Instant::now()) {
+                self.release_at = None;
                 release_memory();
             }
         }
@@ -193,22 +206,28 @@ impl ShimServer {
             }
             Frame::Resize(columns, rows) => {
                 let size = Winsize { ws_col: columns, ws_row: rows, ws_xpixel: 0, ws_ypixel: 0 };
-                if let Some(terminal) = task.stdout.as_ref().filter(|_| task.tty) {
+                if task.tty
+                    && let Some(terminal) = &task.stdout
+                {
                     // Ignore a failed terminal resize: the process may have just exited.
-                    let _ended = tcsetwinsize(terminal, size);
+                    let _ = tcsetwinsize(terminal, size);
                 }
             }
             _ => {}
         }
     }
 
+    /// Logs a process's output, and forwards it to the clients that are attached to the stream.
     fn on_output(&mut self, id: u64, stream: LogStream) {
         let Some(task) = self.tasks.get_mut(&id) else { return };
         let Some(data) = task.read(stream) else { return };
-        let kind = if stream == LogStream::Stdout { FrameKind::Stdout } else { FrameKind::Stderr };
-        let is_attached =
-            |streams: &Streams| if stream == LogStream::Stdout { streams.stdout } else { streams.stderr };
-        for (conn, _) in task.conns.iter().filter(|(_, streams)| is_attached(streams)) {
+
+        for (conn, streams) in &task.conns {
+            let kind = match stream {
+                LogStream::Stdout if streams.stdout => FrameKind::Stdout,
+                LogStream::Stderr if streams.stderr => FrameKind::Stderr,
+                _ => continue,
+            };
             if let Some(conn) = self.conns.get_mut(conn) {
                 conn.send_bytes(&encode(kind, &data));
             }
@@ -216,9 +235,10 @@ impl ShimServer {
     }
 
     fn publish(&mut self, event: &Event) {
-        for conn in self.conns.values_mut().filter(|conn| matches!(conn.role, ShimConnectionKind::Subscriber))
-        {
-            conn.send(&Frame::Event(event.clone()));
+        for conn in self.conns.values_mut() {
+            if matches!(conn.role, ShimConnectionKind::Subscriber) {
+                conn.send(&Frame::Event(event.clone()));
+            }
         }
     }
 

@@ -82,22 +82,24 @@ pub(super) fn join_session_keyring(name: &CStr) -> io::Result<()> {
     // SAFETY: `name` is a C string that outlives the call.
     let keyring =
         unsafe { libc::syscall(libc::SYS_keyctl, libc::KEYCTL_JOIN_SESSION_KEYRING, name.as_ptr()) };
-    // SAFETY: this operation touches no memory.
-    if keyring < 0
-        || unsafe { libc::syscall(libc::SYS_keyctl, libc::KEYCTL_SETPERM, keyring, PERMISSIONS) } < 0
-    {
+    if keyring < 0 {
         return Err(io::Error::last_os_error());
     }
-    Ok(())
+
+    // SAFETY: this operation touches no memory.
+    let result = unsafe { libc::syscall(libc::SYS_keyctl, libc::KEYCTL_SETPERM, keyring, PERMISSIONS) };
+    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}
+
+fn null_terminated_pointers(texts: &[CString]) -> Vec<*const c_char> {
+    texts.iter().map(|text| text.as_ptr()).chain([ptr::null()]).collect()
 }
 
 /// Resets all signals, so that none stays ignored or blocked, and calls `execve`. Returns only on failure.
 pub(super) fn execute(program: &CStr, args: &[CString], env: &[CString]) -> io::Error {
-    let pointers = |texts: &[CString]| -> Vec<*const c_char> {
-        texts.iter().map(|text| text.as_ptr()).chain([ptr::null()]).collect()
-    };
-    let args = pointers(args);
-    let env = pointers(env);
+    let args = null_terminated_pointers(args);
+    let env = null_terminated_pointers(env);
+
     // SAFETY: the arguments are a valid C string and null-terminated arrays of C strings that outlive the
     // call. `SIG_DFL` installs no handler, and the calls for signals that cannot be changed fail harmlessly.
     // A signal set of zeros is the empty one.
@@ -116,15 +118,22 @@ pub(super) fn execute(program: &CStr, args: &[CString], env: &[CString]) -> io::
 ///
 /// Call this only in a forked child, which must not use any other owner of a descriptor afterwards.
 pub(super) fn close_all_but(keep: BorrowedFd<'_>) -> io::Result<()> {
+    const FIRST_AFTER_STDIO: u32 = 3;
+
     let keep = keep.as_raw_fd().unsigned_abs();
-    for (first, last) in [(3, keep.saturating_sub(1)), (keep.saturating_add(1).max(3), u32::MAX)] {
-        // SAFETY: `close_range` touches no memory, and the caller guarantees that these descriptors are no
-        // longer used.
-        if first <= last && unsafe { libc::syscall(libc::SYS_close_range, first, last, 0) } != 0 {
-            return Err(io::Error::last_os_error());
-        }
+    close_range(FIRST_AFTER_STDIO, keep.saturating_sub(1))?;
+    close_range(keep.saturating_add(1).max(FIRST_AFTER_STDIO), u32::MAX)
+}
+
+/// Closes the descriptors from `first` to `last`, which must not be used afterwards. The range may be empty.
+fn close_range(first: u32, last: u32) -> io::Result<()> {
+    if first > last {
+        return Ok(());
     }
-    Ok(())
+    // SAFETY: `close_range` touches no memory, and the caller guarantees that these descriptors are no
+    // longer used.
+    let result = unsafe { libc::syscall(libc::SYS_close_range, first, last, 0) };
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 /// Changes an attached or detached mount, or mount tree, with `mount_setattr`. Requires Linux 5.12.

@@ -11,7 +11,7 @@ use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 use super::conn::BACKPRESSURE_BYTES;
 use super::log::{CriLogWriter, LogStream};
-use super::protocol::{Exit, Streams};
+use super::protocol::{Exit, StartContainer, StartExec, Streams};
 
 /// A newly started process, with the shim's ends of its stdio streams.
 #[derive(Debug)]
@@ -45,31 +45,50 @@ pub(super) struct ShimProcess {
 }
 
 impl ShimProcess {
-    pub(super) fn new(container: &str, init: bool, tty: bool, launched: LaunchedProcess) -> io::Result<Self> {
-        let file = |fd: Option<OwnedFd>| -> io::Result<Option<File>> {
-            fd.map(|fd| {
-                ioctl_fionbio(&fd, true)?;
-                Ok(File::from(fd))
-            })
-            .transpose()
-        };
+    /// Takes over a container's init process.
+    pub(super) fn init(
+        request: &StartContainer,
+        launched: LaunchedProcess,
+        log: Option<CriLogWriter>,
+    ) -> io::Result<Self> {
+        let mut process = Self::new(&request.id, request.tty, launched)?;
+        process.is_init = true;
+        process.log = log;
+        process.stdin_once = request.stdin_once;
+        process.cgroup.clone_from(&request.cgroup);
+        if !request.stdin && !request.tty {
+            process.stdin = None;
+        }
+        Ok(process)
+    }
+
+    /// Takes over an exec process.
+    pub(super) fn exec(request: &StartExec, launched: LaunchedProcess) -> io::Result<Self> {
+        Self::new(&request.id, request.tty, launched)
+    }
+
+    fn new(container: &str, tty: bool, launched: LaunchedProcess) -> io::Result<Self> {
         Ok(Self {
             container: container.to_owned(),
-            is_init: init,
+            is_init: false,
             pid: launched.pid,
             pidfd: pidfd_open(launched.pid, PidfdFlags::empty())?,
             tty,
             stdin_once: false,
             cgroup: String::new(),
-            stdin: file(launched.stdin)?,
-            stdout: file(launched.stdout)?,
-            stderr: file(launched.stderr)?,
+            stdin: launched.stdin.map(into_nonblocking).transpose()?,
+            stdout: launched.stdout.map(into_nonblocking).transpose()?,
+            stderr: launched.stderr.map(into_nonblocking).transpose()?,
             log: None,
             conns: Vec::new(),
             exit: None,
             stdin_buffer: Vec::new(),
             stdin_ended: false,
         })
+    }
+
+    pub(super) fn is_init_of(&self, container: &str) -> bool {
+        self.is_init && self.container == container
     }
 
     pub(super) fn signal(&self, signal: Signal) -> io::Result<()> {
@@ -153,4 +172,9 @@ impl ShimProcess {
     pub(super) fn is_drained(&self) -> bool {
         self.stdout.is_none() && self.stderr.is_none()
     }
+}
+
+fn into_nonblocking(fd: OwnedFd) -> io::Result<File> {
+    ioctl_fionbio(&fd, true)?;
+    Ok(File::from(fd))
 }

@@ -32,12 +32,14 @@ impl UserNamespace {
     pub(super) fn create(ids: IdRange, others: Namespaces, sysctls: &[(String, String)]) -> io::Result<Self> {
         let (parent_end, child_end) = UnixStream::pair()?;
         let child = sys::fork(|| {
-            let _ignored = report_step(&child_end, sys::unshare(others | Namespaces::NEWUSER))
-                .and_then(|()| report_step(&child_end, set_sysctls(sysctls)));
+            // The shim learns of a failure through the channel.
+            let _ = run_child(&child_end, others, sysctls);
         })?;
         drop(child_end);
+
         let result = Self::from_child(ids, child, &parent_end);
-        let _killed = kill_process(child, Signal::KILL);
+        // Ignore the error: a child that failed has exited already.
+        let _ = kill_process(child, Signal::KILL);
         waitpid(Some(child), WaitOptions::empty())?;
         result.map_err(|error| io::Error::other(format!("user namespace: {error}")))
     }
@@ -52,15 +54,18 @@ impl UserNamespace {
             move_into_link_name_space(File::open(proc_path(kind))?.as_fd(), None)?;
         }
         let file = File::open(proc_path("ns/user"))?;
+
+        // The IDs are mapped, so the child can go on to set the sysctls.
         channel.write_all(b"\n")?;
-        read_step_result(channel).map(|()| Self { file, ids })
+        read_step_result(channel)?;
+        Ok(Self { file, ids })
     }
 
     /// Idmaps a detached mount, so that host IDs starting at 0 appear as the pod's IDs.
     pub(super) fn idmap_mount(&self, mount: &OwnedFd) -> io::Result<()> {
-        let add_context =
-            |error| io::Error::other(format!("idmap, which its file system may not support: {error}"));
-        sys::idmap_mount(mount.as_fd(), self.file.as_fd()).map_err(add_context)
+        sys::idmap_mount(mount.as_fd(), self.file.as_fd()).map_err(|error| {
+            io::Error::other(format!("idmap, which its file system may not support: {error}"))
+        })
     }
 
     /// Moves this process into the user namespace, which drops all its privileges on the host.
@@ -79,26 +84,51 @@ pub(super) fn set_effective_ids(id: u32) -> io::Result<()> {
     Ok(set_capabilities(None, sets)?)
 }
 
+/// The child's part of [`UserNamespace::create`].
+fn run_child(channel: &UnixStream, others: Namespaces, sysctls: &[(String, String)]) -> io::Result<()> {
+    report_step(channel, sys::unshare(others | Namespaces::NEWUSER))?;
+    report_step(channel, set_sysctls(sysctls))
+}
+
 /// Sends the result of a namespace setup step from the child process to the shim and, on success, waits for
-/// the shim's signal to continue.
+/// the shim's signal to continue. The result is one line: the error's message, or empty for success.
 fn report_step(mut channel: &UnixStream, result: io::Result<()>) -> io::Result<()> {
-    writeln!(channel, "{}", result.as_ref().err().map(ToString::to_string).unwrap_or_default())?;
-    result.and_then(|()| channel.read_exact(&mut [0]))
+    let message = match &result {
+        Ok(()) => String::new(),
+        Err(error) => error.to_string(),
+    };
+    writeln!(channel, "{message}")?;
+
+    result?;
+    channel.read_exact(&mut [0])
 }
 
 fn read_step_result(channel: &UnixStream) -> io::Result<()> {
     let mut line = String::new();
-    match (BufReader::new(channel).read_line(&mut line)?, line.trim()) {
-        (0, _) => Err(io::ErrorKind::UnexpectedEof.into()),
-        (_, "") => Ok(()),
-        (_, error) => Err(io::Error::other(error)),
+    let length = BufReader::new(channel).read_line(&mut line)?;
+    if length == 0 {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+
+    match line.trim() {
+        "" => Ok(()),
+        message => Err(io::Error::other(message)),
     }
 }
 
 /// Sets the sysctls, and retries failed ones as the namespace's root: IPC sysctls are writable by the host's
 /// root in older kernels, and by the namespace's root in newer ones.
 fn set_sysctls(sysctls: &[(String, String)]) -> io::Result<()> {
-    let failed: Vec<_> = sysctls.iter().filter(|(name, value)| set_sysctl(name, value).is_err()).collect();
+    let mut failed = Vec::new();
+    for (name, value) in sysctls {
+        if set_sysctl(name, value).is_err() {
+            failed.push((name, value));
+        }
+    }
+
     set_thread_res_uid(Uid::ROOT, Uid::ROOT, Uid::ROOT)?;
-    failed.into_iter().try_for_each(|(name, value)| set_sysctl(name, value))
+    for (name, value) in failed {
+        set_sysctl(name, value)?;
+    }
+    Ok(())
 }

@@ -10,20 +10,27 @@ use super::{ErrorContext, Result};
 /// A pending AppArmor profile change. It is prepared while the host's `/proc` is visible, because the
 /// container's `/proc` is untrusted.
 #[derive(Debug)]
-pub(super) struct PendingAppArmorTransition<'a>(Option<(File, &'a str)>);
+pub(super) struct PendingAppArmorTransition<'a> {
+    attribute: File,
+    profile: &'a str,
+}
 
 impl<'a> PendingAppArmorTransition<'a> {
-    pub(super) fn prepare(process: &'a Process) -> Result<Self> {
-        let Some(name) = &process.apparmor_profile else { return Ok(Self(None)) };
-        let file = File::options().write(true).open("/proc/thread-self/attr/apparmor/exec");
-        Ok(Self(Some((file.during(|| "open the AppArmor attribute".into())?, name))))
+    /// Prepares the change, or returns `None` if the process has no AppArmor profile.
+    pub(super) fn prepare(process: &'a Process) -> Result<Option<Self>> {
+        let Some(profile) = &process.apparmor_profile else { return Ok(None) };
+        let attribute = File::options()
+            .write(true)
+            .open("/proc/thread-self/attr/apparmor/exec")
+            .during(|| "open the AppArmor attribute".into())?;
+        Ok(Some(Self { attribute, profile }))
     }
 
     /// Applies the AppArmor profile to every later `exec` by this process and its children. Only the process
     /// that opened the `/proc` attribute file may call it.
     pub(super) fn apply(self) -> Result<()> {
-        let Some((mut file, name)) = self.0 else { return Ok(()) };
-        file.write_all(format!("exec {name}").as_bytes())
-            .during(|| format!("apply AppArmor profile {name:?}"))
+        let Self { mut attribute, profile } = self;
+        let command = format!("exec {profile}");
+        attribute.write_all(command.as_bytes()).during(|| format!("apply AppArmor profile {profile:?}"))
     }
 }

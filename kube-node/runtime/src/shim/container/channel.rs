@@ -11,6 +11,8 @@ use rustix::net::{
 };
 use rustix::process::Pid;
 
+use super::{Result, SetupError};
+
 /// The maximum length of an error message, in bytes. Longer messages are truncated.
 const MAX_ERROR_BYTES: usize = 4096;
 
@@ -93,15 +95,18 @@ impl StartupChannel {
     }
 
     /// Reports the outcome of a step to the other end, which waits in [`receive_outcome`](Self::receive_outcome).
-    pub(super) fn send_outcome(&self, outcome: super::Result<()>) -> io::Result<()> {
-        self.send(&outcome.map_or_else(StartupMessage::Failed, |()| StartupMessage::Ready))
+    pub(super) fn send_outcome(&self, outcome: Result<()>) -> io::Result<()> {
+        match outcome {
+            Ok(()) => self.send(&StartupMessage::Ready),
+            Err(error) => self.send(&StartupMessage::Failed(error.to_string())),
+        }
     }
 
-    pub(super) fn receive_outcome(&self) -> super::Result<()> {
+    pub(super) fn receive_outcome(&self) -> Result<()> {
         match self.receive() {
             Ok(Some(StartupMessage::Ready)) => Ok(()),
-            Ok(Some(StartupMessage::Failed(text))) => Err(text),
-            _ => Err("a setup process ended without a result".to_owned()),
+            Ok(Some(StartupMessage::Failed(message))) => Err(SetupError::Reported { message }),
+            _ => Err(SetupError::NoOutcome),
         }
     }
 

@@ -33,8 +33,15 @@ fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
     while let Some(dir) = dirs.get(next).cloned() {
         for entry in fs::read_dir(from.join(&dir))? {
             let name = dir.join(entry?.file_name());
-            if copy_entry(&from.join(&name), &to.join(&name))? {
+            let source = from.join(&name);
+            let target = to.join(&name);
+
+            let meta = fs::symlink_metadata(&source)?;
+            if meta.is_dir() {
+                fs::create_dir(&target)?;
                 dirs.push(name);
+            } else {
+                copy_file(&source, &target, &meta)?;
             }
         }
         // Copy a directory's metadata after its content, because adding entries changes its mtime.
@@ -44,16 +51,16 @@ fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Copies one directory entry. Returns `true` for a directory, whose content must still be copied.
-fn copy_entry(from: &Path, to: &Path) -> io::Result<bool> {
-    let meta = fs::symlink_metadata(from)?;
+/// Copies a file of any type but a directory, with its metadata.
+fn copy_file(from: &Path, to: &Path, meta: &fs::Metadata) -> io::Result<()> {
     match FileType::from_raw_mode(meta.mode()) {
-        FileType::Directory => return fs::create_dir(to).map(|()| true),
-        FileType::RegularFile => _ = fs::copy(from, to)?,
+        FileType::RegularFile => {
+            fs::copy(from, to)?;
+        }
         FileType::Symlink => symlink(fs::read_link(from)?, to)?,
         other => mknodat(CWD, to, other, Mode::empty(), meta.rdev())?,
     }
-    copy_metadata(from, to).map(|()| false)
+    copy_metadata(from, to)
 }
 
 fn copy_metadata(from: &Path, to: &Path) -> io::Result<()> {

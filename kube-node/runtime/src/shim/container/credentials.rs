@@ -9,7 +9,7 @@ use rustix::thread::{
     set_keep_capabilities, set_no_new_privs, set_thread_groups, set_thread_res_gid, set_thread_res_uid,
 };
 
-use super::{ErrorContext, Result};
+use super::{ErrorContext, Result, SetupError};
 
 /// Switches to the process's user and groups and drops all capabilities it was not granted, except `kept`,
 /// which lasts until `exec`.
@@ -17,11 +17,15 @@ pub(super) fn apply(process: &Process, kept: CapabilitySet) -> Result<()> {
     let mut desired = ProcessCapabilities::parse(&process.capabilities)?;
     desired.sets.effective |= kept;
     desired.sets.permitted |= kept;
+
     // The order matters: shrinking the bounding set and changing IDs need capabilities that the last step drops.
     limit_bounding_set(desired.bounding).during(|| "limit capabilities".into())?;
+
+    // Without `PR_SET_KEEPCAPS`, leaving UID 0 would clear the permitted set.
     set_keep_capabilities(true).during(|| "keep capabilities".into())?;
     switch_user(&process.user).during(|| "change user".into())?;
     set_keep_capabilities(false).during(|| "keep capabilities".into())?;
+
     if process.no_new_privileges {
         set_no_new_privs(true).during(|| "set no_new_privs".into())?;
     }
@@ -83,12 +87,14 @@ impl ProcessCapabilities {
 }
 
 fn parse(names: &[String]) -> Result<CapabilitySet> {
-    let one = |name: &String| {
-        name.strip_prefix("CAP_")
-            .and_then(CapabilitySet::from_name)
-            .ok_or_else(|| format!("unknown capability {name}"))
-    };
-    names.iter().map(one).collect()
+    let mut set = CapabilitySet::empty();
+    for name in names {
+        let Some(capability) = name.strip_prefix("CAP_").and_then(CapabilitySet::from_name) else {
+            return Err(SetupError::UnknownCapability { name: name.clone() });
+        };
+        set |= capability;
+    }
+    Ok(set)
 }
 
 #[cfg(test)]
@@ -98,7 +104,7 @@ mod tests {
     #[test]
     fn capability_names_parse_and_unknown_names_fail() {
         let names = ["CAP_CHOWN", "CAP_KILL"].map(str::to_owned);
-        assert_eq!(parse(&names), Ok(CapabilitySet::CHOWN | CapabilitySet::KILL));
+        assert_eq!(parse(&names).unwrap(), CapabilitySet::CHOWN | CapabilitySet::KILL);
         assert!(parse(&["CAP_FLY".to_owned()]).is_err());
         assert!(parse(&["CHOWN".to_owned()]).is_err());
     }

@@ -10,9 +10,21 @@ use rustix::process::umask;
 use super::resolve::RootDir;
 use super::{ErrorContext, Result};
 
-/// The default device nodes of every container, as `(name, major, minor)`.
-const DEFAULT_DEVICES: [(&str, u32, u32); 6] =
-    [("null", 1, 3), ("zero", 1, 5), ("full", 1, 7), ("random", 1, 8), ("urandom", 1, 9), ("tty", 5, 0)];
+/// A character device that every container has in its `/dev`.
+struct DefaultDevice {
+    name: &'static str,
+    major: u32,
+    minor: u32,
+}
+
+const DEFAULT_DEVICES: [DefaultDevice; 6] = [
+    DefaultDevice { name: "null", major: 1, minor: 3 },
+    DefaultDevice { name: "zero", major: 1, minor: 5 },
+    DefaultDevice { name: "full", major: 1, minor: 7 },
+    DefaultDevice { name: "random", major: 1, minor: 8 },
+    DefaultDevice { name: "urandom", major: 1, minor: 9 },
+    DefaultDevice { name: "tty", major: 5, minor: 0 },
+];
 
 /// The default symlinks in every container's `/dev`.
 const DEFAULT_SYMLINKS: [(&str, &str); 5] = [
@@ -28,7 +40,21 @@ pub(super) fn populate(root: &RootDir, devices: &[Device]) -> Result<()> {
     // Clear the umask so that nodes are created with their exact mode. A later `chmod` could hit a different
     // file in a shared directory.
     let old_umask = umask(Mode::empty());
-    let standard = DEFAULT_DEVICES.map(|(name, major, minor)| Device {
+    let result = create_nodes(root, devices);
+    umask(old_umask);
+    result?;
+
+    if Path::new("/proc/kcore").exists() {
+        create_symlink(root, Path::new("/dev/core"), "/proc/kcore")?;
+    }
+    for (name, target) in DEFAULT_SYMLINKS {
+        create_symlink(root, &Path::new("/dev").join(name), target)?;
+    }
+    Ok(())
+}
+
+fn create_nodes(root: &RootDir, devices: &[Device]) -> Result<()> {
+    let defaults = DEFAULT_DEVICES.map(|DefaultDevice { name, major, minor }| Device {
         path: Path::new("/dev").join(name),
         kind: DeviceKind::Character,
         major,
@@ -37,16 +63,10 @@ pub(super) fn populate(root: &RootDir, devices: &[Device]) -> Result<()> {
         uid: 0,
         gid: 0,
     });
-    let result = standard.iter().chain(devices).try_for_each(|device| create_node(root, device));
-    umask(old_umask);
-    result?;
-
-    if Path::new("/proc/kcore").exists() {
-        create_symlink(root, Path::new("/dev/core"), "/proc/kcore")?;
+    for device in defaults.iter().chain(devices) {
+        create_node(root, device)?;
     }
-    DEFAULT_SYMLINKS
-        .iter()
-        .try_for_each(|(name, target)| create_symlink(root, &Path::new("/dev").join(name), target))
+    Ok(())
 }
 
 fn create_node(root: &RootDir, device: &Device) -> Result<()> {
@@ -59,11 +79,14 @@ fn create_node(root: &RootDir, device: &Device) -> Result<()> {
     let (dir, name) = root.create_parent(&device.path).during(context)?;
     match mknodat(&dir, name, kind, mode, makedev(device.major, device.minor)) {
         Err(Errno::EXIST) => return Ok(()),
+        // A runtime in a user namespace cannot create device nodes.
         Err(Errno::PERM) => return super::host_device::bind(root, device).during(context),
         result => result.during(context)?,
     }
-    let owner = (Some(Uid::from_raw(device.uid)), Some(Gid::from_raw(device.gid)));
-    chownat(&dir, name, owner.0, owner.1, AtFlags::SYMLINK_NOFOLLOW).during(context)
+
+    let owner = Uid::from_raw(device.uid);
+    let group = Gid::from_raw(device.gid);
+    chownat(&dir, name, Some(owner), Some(group), AtFlags::SYMLINK_NOFOLLOW).during(context)
 }
 
 fn create_symlink(root: &RootDir, path: &Path, target: &str) -> Result<()> {

@@ -48,11 +48,19 @@ pub(in crate::shim) fn exec(
             let joined = hierarchies.add_process_beside(target.cgroup, getpid(), target.init_pid);
             joined.during(|| format!("join cgroup {}", target.cgroup))?;
             reset_inherited_state(target.cgroup, process)?;
-            apparmor::PendingAppArmorTransition::prepare(process)?.apply()?;
+            if let Some(transition) = apparmor::PendingAppArmorTransition::prepare(process)? {
+                transition.apply()?;
+            }
+
+            // From here on, paths resolve in the container, so the pty comes from its own `devpts`.
             join_namespaces(target.init)?;
-            let terminal = process.terminal.then(open_terminal).transpose()?;
+            let terminal = if process.terminal { Some(open_terminal()?) } else { None };
             child_stdio.install(channel, process, target.users, terminal)?;
-            target.users.map_or(Ok(()), UserNamespace::enter).during(|| "enter the user namespace".into())?;
+
+            // Entering the user namespace drops all privileges on the host, which the steps above need.
+            if let Some(users) = target.users {
+                users.enter().during(|| "enter the user namespace".into())?;
+            }
             sys::close_all_but(channel.fd()).during(|| "close files".into())?;
             program.enter_cwd_and_switch_user()?;
             program.install_filter_if_privileged()

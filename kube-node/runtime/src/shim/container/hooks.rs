@@ -17,7 +17,7 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use serde::Serialize;
 
 use super::channel::StartupChannel;
-use super::{ErrorContext, Result};
+use super::{ErrorContext, Result, SetupError};
 use crate::shim::sys;
 
 /// The maximum hook timeout, in seconds. A running hook blocks the shim, and with it the whole pod.
@@ -51,11 +51,15 @@ impl NodeNamespaces {
         }
         let (shim_end, child_end) = StartupChannel::pair().during(|| "create a socket pair".into())?;
         let child = sys::fork(move || {
-            let _sent = child_end.send_outcome(self.enter().and_then(|()| run(hooks, state)));
+            let outcome = self.enter().and_then(|()| run(hooks, state));
+            // If the outcome cannot be sent, the shim reports that there was none.
+            let _ = child_end.send_outcome(outcome);
         });
         let child = child.during(|| "fork".into())?;
+
         let outcome = shim_end.receive_outcome();
-        let _reaped = waitpid(Some(child), WaitOptions::empty());
+        // If this fails, the shim's event loop reaps the child.
+        let _ = waitpid(Some(child), WaitOptions::empty());
         outcome
     }
 
@@ -68,8 +72,11 @@ impl NodeNamespaces {
     /// Runs `poststart` or `poststop` hooks. A failure affects neither the container nor the other hooks, and
     /// goes to the shim's log.
     pub(super) fn notify(&self, hooks: &[Hook], state: &OciState<'_>) {
-        for error in hooks.chunks(1).filter_map(|hook| self.run(hook, state).err()) {
-            let _unlogged = writeln!(std::io::stderr(), "container {}: {error}", state.id);
+        for hook in hooks {
+            if let Err(error) = self.run(std::slice::from_ref(hook), state) {
+                // A failure to write to the log has nowhere to be reported.
+                let _ = writeln!(std::io::stderr(), "container {}: {error}", state.id);
+            }
         }
     }
 }
@@ -79,11 +86,13 @@ pub(super) fn run(hooks: &[Hook], state: &OciState<'_>) -> Result<()> {
     if hooks.is_empty() {
         return Ok(());
     }
-    let input = serde_json::to_vec(state);
-    let input = input.during(|| "serialize the container state for hooks".into())?;
-    hooks.iter().try_for_each(|hook| {
-        run_one(hook, &input).map_err(|error| format!("error running hook {}: {error}", hook.path.display()))
-    })
+
+    let input = serde_json::to_vec(state).during(|| "serialize the container state for hooks".into())?;
+    for hook in hooks {
+        run_one(hook, &input)
+            .map_err(|error| SetupError::Hook { path: hook.path.clone(), cause: Box::new(error) })?;
+    }
+    Ok(())
 }
 
 fn run_one(hook: &Hook, state: &[u8]) -> Result<()> {
@@ -93,26 +102,30 @@ fn run_one(hook: &Hook, state: &[u8]) -> Result<()> {
         memfd_create("hook", MemfdFlags::CLOEXEC).during(|| "create a file for its output".into())?;
     let output_file = File::from(output_file);
     let output = || output_file.try_clone().during(|| "duplicate a file descriptor".into());
+
     let mut command = Command::new(&hook.path);
     command.env_clear().envs(hook.env.iter().filter_map(|entry| entry.split_once('=')));
     if let Some((name, args)) = hook.args.split_first() {
         command.arg0(name).args(args);
     }
     command.stdin(Stdio::piped()).stdout(output()?).stderr(output()?);
+
     let mut child = command.spawn().during(|| "start it".into())?;
     if let Some(mut stdin) = child.stdin.take() {
         // Ignore write errors: a hook that does not need the state may have closed stdin.
-        let _unread = stdin.write_all(state);
+        let _ = stdin.write_all(state);
     }
+
     let limit = hook.timeout.unwrap_or(MAX_TIMEOUT_SECS).min(MAX_TIMEOUT_SECS);
     let status = wait(&mut child, limit)?;
     if status.success() {
         return Ok(());
     }
+
     let mut message = [0; MAX_OUTPUT_BYTES];
     let length = output_file.read_at(&mut message, 0).unwrap_or_default();
     let message = String::from_utf8_lossy(message.get(..length).unwrap_or_default());
-    Err(format!("{status}: {}", message.trim()))
+    Err(SetupError::HookExited { status, output: message.trim().to_owned() })
 }
 
 /// Waits for a hook to exit, and kills it after `seconds`.
@@ -127,7 +140,7 @@ fn wait(child: &mut Child, seconds: u64) -> Result<ExitStatus> {
         let _ended = child.kill();
     }
     let status = child.wait().during(context)?;
-    if timed_out { Err(format!("timed out after {seconds} s")) } else { Ok(status) }
+    if timed_out { Err(SetupError::HookTimedOut { seconds }) } else { Ok(status) }
 }
 
 #[cfg(test)]
@@ -151,8 +164,8 @@ mod tests {
         assert_eq!((&received["id"], &received["status"]), (&"c1".into(), &"creating".into()));
         assert_eq!(received["pid"], 7);
         let error = run(&[hook("echo $WORD; exit 3", None)], &state).unwrap_err();
-        assert_eq!(error, "error running hook /bin/sh: exit status: 3: said");
+        assert_eq!(error.to_string(), "error running hook /bin/sh: exit status: 3: said");
         let error = run(&[hook("read state; while :; do :; done", Some(1))], &state).unwrap_err();
-        assert!(error.ends_with("timed out after 1 s"), "{error}");
+        assert!(error.to_string().ends_with("timed out after 1 s"), "{error}");
     }
 }

@@ -12,26 +12,39 @@ use super::mounts;
 use super::resolve::{PathKind, RootDir};
 use crate::shim::sys::MountRecursion;
 
+/// Bind-mounts the host's node of `device` at the device's path in the container.
 pub(super) fn bind(root: &RootDir, device: &Device) -> io::Result<()> {
-    let mut candidates = [device.path.clone()].into_iter().chain(kernel_path(device));
-    let source = candidates.find(|path| is_node_of(device, path)).ok_or(io::ErrorKind::NotFound)?;
+    let source = find_host_node(device).ok_or(io::ErrorKind::NotFound)?;
     let tree = mounts::clone_tree(&source, MountRecursion::Single)?;
-    mounts::attach(&tree, root.create(&device.path, PathKind::File)?.fd)
+    let target = root.create(&device.path, PathKind::File)?;
+    mounts::attach(&tree, target.fd)
+}
+
+fn find_host_node(device: &Device) -> Option<PathBuf> {
+    if is_node_of(device, &device.path) {
+        return Some(device.path.clone());
+    }
+    kernel_path(device).filter(|path| is_node_of(device, path))
 }
 
 /// Returns the path that the kernel gives the device, which may differ from that in the container.
-fn kernel_path(Device { kind, major, minor, .. }: &Device) -> Option<PathBuf> {
-    let class = if *kind == DeviceKind::Block { "block" } else { "char" };
-    let uevent = fs::read_to_string(format!("/sys/dev/{class}/{major}:{minor}/uevent")).ok()?;
-    Some(Path::new("/dev").join(uevent.lines().find_map(|line| line.strip_prefix("DEVNAME="))?))
+fn kernel_path(device: &Device) -> Option<PathBuf> {
+    let class = match device.kind {
+        DeviceKind::Block => "block",
+        DeviceKind::Character => "char",
+    };
+    let uevent_file = format!("/sys/dev/{class}/{}:{}/uevent", device.major, device.minor);
+    let uevent = fs::read_to_string(uevent_file).ok()?;
+    let name = uevent.lines().find_map(|line| line.strip_prefix("DEVNAME="))?;
+    Some(Path::new("/dev").join(name))
 }
 
+/// Returns whether the host's `path` is a device node with the type and numbers of `device`.
 fn is_node_of(device: &Device, path: &Path) -> bool {
-    fs::metadata(path).is_ok_and(|node| {
-        let has_kind = match device.kind {
-            DeviceKind::Block => node.file_type().is_block_device(),
-            DeviceKind::Character => node.file_type().is_char_device(),
-        };
-        has_kind && node.rdev() == makedev(device.major, device.minor)
-    })
+    let Ok(node) = fs::metadata(path) else { return false };
+    let has_kind = match device.kind {
+        DeviceKind::Block => node.file_type().is_block_device(),
+        DeviceKind::Character => node.file_type().is_char_device(),
+    };
+    has_kind && node.rdev() == makedev(device.major, device.minor)
 }

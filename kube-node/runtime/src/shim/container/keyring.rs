@@ -10,7 +10,7 @@ use kube_node_host::oci::{Seccomp, SeccompAction, Syscall};
 use kube_node_host::user_namespace;
 use rustix::io::Errno;
 
-use super::{ErrorContext, Result, error_message};
+use super::{ErrorContext, Result, SetupError};
 use crate::shim::seccomp::{SeccompFilter, host_architectures};
 use crate::shim::sys;
 
@@ -44,15 +44,12 @@ fn deny_access() -> Result<()> {
 
 fn join(name: &CStr) -> Result<()> {
     let Err(error) = sys::join_session_keyring(name) else { return Ok(()) };
-    let cause = match Errno::from_io_error(&error) {
+    match Errno::from_io_error(&error) {
         // The kernel has no keyrings, or the node's seccomp filter denies them, which its containers inherit.
-        Some(Errno::NOSYS | Errno::PERM) => return Ok(()),
-        Some(Errno::DQUOT) => {
-            "the user has reached the sysctl kernel.keys.maxkeys or kernel.keys.maxbytes".to_owned()
-        }
-        _ => error_message(&error),
-    };
-    Err(format!("create the session keyring: {cause}"))
+        Some(Errno::NOSYS | Errno::PERM) => Ok(()),
+        Some(Errno::DQUOT) => Err(SetupError::KeyringQuota),
+        _ => Err(SetupError::Io { operation: "create the session keyring".to_owned(), cause: error }),
+    }
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ use super::rootfs::RootfsConfig;
 use crate::image::SharedLayers;
 use crate::shim::protocol::Overlay;
 use crate::shim::sys::MountRecursion;
+use crate::shim::users::UserNamespace;
 
 /// The smallest page size, at which the kernel truncates mount options.
 const MAX_OPTIONS_BYTES: usize = 4096;
@@ -30,33 +31,23 @@ impl LayersDir {
     /// files are copied or chowned.
     pub(super) fn open(plan: &RootfsConfig<'_>) -> io::Result<Self> {
         let Some(users) = plan.users else { return Ok(Self(plan.layers.to_owned())) };
-        let attach_mapped = |source: &Path, mount_point: &Path| {
-            let mapped = mounts::clone_tree(source, MountRecursion::Single)?;
-            users.idmap_mount(&mapped)?;
-            fs::create_dir_all(mount_point)?;
-            mounts::attach(&mapped, RootDir::open(mount_point)?.fd())
-        };
 
         let mount_point = plan.bundle.join("layers");
-        attach_mapped(plan.layers, &mount_point)?;
+        bind_idmapped(users, plan.layers, &mount_point)?;
         if let Ok(shared) = plan.layers.with_file_name(SharedLayers::DIR_NAME).canonicalize() {
-            attach_mapped(&shared, &plan.bundle.join(SharedLayers::DIR_NAME))?;
+            bind_idmapped(users, &shared, &plan.bundle.join(SharedLayers::DIR_NAME))?;
         }
+
+        // The writable layer is not idmapped, so it must belong to the pod's root user.
         chown(&plan.overlay.upper, Some(users.ids.host_id), Some(users.ids.host_id))?;
         Ok(Self(mount_point))
     }
 
     /// Mounts the container's rootfs at `mount_point`.
-    pub(super) fn mount_root(
-        &self,
-        Overlay { lower, upper, work }: &Overlay,
-        mount_point: &Path,
-    ) -> io::Result<()> {
-        self.mount(
-            &lower.join(":"),
-            &format!(",upperdir={},workdir={}", escape(upper), escape(work)),
-            mount_point,
-        )
+    pub(super) fn mount_root(&self, overlay: &Overlay, mount_point: &Path) -> io::Result<()> {
+        let lower = overlay.lower.join(":");
+        let writable = format!(",upperdir={},workdir={}", escape(&overlay.upper), escape(&overlay.work));
+        self.mount(&lower, &writable, mount_point)
     }
 
     /// Returns a detached mount for an image volume.
@@ -102,7 +93,15 @@ impl LayersDir {
     }
 }
 
-/// overlayfs takes a backslash for an escape. The data directory has no comma or colon.
+/// Bind-mounts `source` with the ID mapping of the pod's user namespace.
+fn bind_idmapped(users: &UserNamespace, source: &Path, mount_point: &Path) -> io::Result<()> {
+    let mapped = mounts::clone_tree(source, MountRecursion::Single)?;
+    users.idmap_mount(&mapped)?;
+    fs::create_dir_all(mount_point)?;
+    mounts::attach(&mapped, RootDir::open(mount_point)?.fd())
+}
+
+/// Escapes the backslashes in a path for overlayfs. Commas and colons do not occur in the data directory's path.
 fn escape(path: &Path) -> String {
     path.to_string_lossy().replace('\\', r"\\")
 }

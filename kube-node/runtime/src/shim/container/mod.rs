@@ -23,6 +23,7 @@
 //! | `keyring` | keeping containers from the keys of the node and of each other |
 //! | `hooks` | OCI hooks |
 //! | `program` | the working directory, `PATH` lookup and `exec` |
+//! | `error` | the errors of all these steps |
 
 mod apparmor;
 mod cgroup_view;
@@ -30,6 +31,7 @@ mod channel;
 mod copy;
 mod credentials;
 mod devices;
+mod error;
 mod exec;
 mod hooks;
 mod host_device;
@@ -45,43 +47,10 @@ mod start;
 mod stdio;
 mod terminal;
 
-use std::io;
+use error::{ErrorContext, Result};
 
+pub(super) use error::SetupError;
 pub(super) use exec::{ExecTarget, exec};
 pub(super) use hooks::NodeNamespaces;
 pub(super) use rootfs::drop_privileges_and_rootfs;
 pub(super) use start::{run_poststop_hooks, start};
-
-/// The result of a container setup step. Errors are plain strings, because they come from another process and
-/// are only shown to users.
-type Result<T> = std::result::Result<T, String>;
-
-/// Formats an I/O error as other runtimes do: starting in lowercase and without the errno.
-fn error_message(error: &io::Error) -> String {
-    let text = error.to_string();
-    let text = text.split(" (os error").next().unwrap_or_default();
-    let mut letters = text.chars();
-    letters.next().map_or_else(String::new, |first| first.to_lowercase().chain(letters).collect())
-}
-
-/// Adds the failed operation to an error message.
-trait ErrorContext<T> {
-    fn during(self, context: impl FnOnce() -> String) -> Result<T>;
-}
-
-impl<T, E: Into<io::Error>> ErrorContext<T> for std::result::Result<T, E> {
-    fn during(self, context: impl FnOnce() -> String) -> Result<T> {
-        self.map_err(|error| format!("{}: {}", context(), error_message(&error.into())))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn error_context_names_operation_and_cause() {
-        let result: std::result::Result<(), _> = Err(rustix::io::Errno::NOENT);
-        assert_eq!(result.during(|| "open x".into()), Err("open x: no such file or directory".to_owned()));
-    }
-}

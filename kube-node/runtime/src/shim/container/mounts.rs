@@ -14,7 +14,7 @@ use rustix::mount::{
 };
 
 use super::resolve::{PathKind, RootDir};
-use super::{ErrorContext, Result};
+use super::{ErrorContext, Result, SetupError};
 use crate::shim::sys::{MountAttrChange, MountRecursion, change_mount};
 
 /// The parsed options of a mount.
@@ -214,26 +214,27 @@ pub(super) fn resolve_mount_point(root: &RootDir, mount: &Mount, kind: PathKind)
     let destination = mount.destination.as_path();
     let context = || format!("mount point {}", destination.display());
     let found = root.create(destination, kind).during(context)?;
-    let refuse = |reason: &str| Err(format!("{}: {reason}", context()));
+
     // Reject a symlink at the mount point of procfs or sysfs, which would let the image control what the
     // container's processes see there.
     let is_kernel_fs = matches!(mount.kind.as_str(), "proc" | "sysfs") || destination == Path::new("/proc");
     if is_kernel_fs && found.followed_symlink {
-        return refuse("is a symbolic link, and must be an ordinary directory");
+        return Err(SetupError::MountPointIsSymlink { path: destination.to_owned() });
     }
-    let same = |one: rustix::fs::Stat, other: rustix::fs::Stat| {
-        (one.st_dev, one.st_ino) == (other.st_dev, other.st_ino)
-    };
-    if same(fstat(&found.fd).during(context)?, fstat(root.fd()).during(context)?) {
-        return refuse("is the root");
+
+    let found_stat = fstat(&found.fd).during(context)?;
+    let root_stat = fstat(root.fd()).during(context)?;
+    if found_stat.st_dev == root_stat.st_dev && found_stat.st_ino == root_stat.st_ino {
+        return Err(SetupError::MountPointIsRoot { path: destination.to_owned() });
     }
+
     // A file directly in `/proc` may be mounted over, as lxcfs does, but per-process and kernel directories
     // may not.
     let in_proc = fstatfs(&found.fd).during(context)?.f_type == PROC_SUPER_MAGIC;
-    let direct =
+    let is_top_level_file =
         destination.parent() == Some(Path::new("/proc")) && kind == PathKind::File && !found.followed_symlink;
-    if in_proc && !direct && !is_kernel_fs {
-        return refuse("is inside /proc");
+    if in_proc && !is_top_level_file && !is_kernel_fs {
+        return Err(SetupError::MountPointInProc { path: destination.to_owned() });
     }
     Ok(found.fd)
 }

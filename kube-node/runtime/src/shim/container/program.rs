@@ -13,7 +13,8 @@ use rustix::process::{chdir, getcwd};
 use rustix::thread::CapabilitySet;
 
 use super::channel::{StartupChannel, StartupMessage};
-use super::{ErrorContext, Result, credentials, error_message};
+use super::error::ExecError;
+use super::{ErrorContext, Result, SetupError, credentials};
 use crate::shim::seccomp::SeccompFilter;
 use crate::shim::sys;
 
@@ -50,7 +51,7 @@ impl ContainerProcess {
         // A working directory outside the root, reached through a leaked file descriptor, has no absolute path.
         match getcwd(Vec::new()) {
             Ok(path) if path.as_bytes().starts_with(b"/") => Ok(()),
-            _ => Err(format!("cwd {cwd:?} is outside of the container's root")),
+            _ => Err(SetupError::CwdOutsideRoot { cwd: cwd.to_owned() }),
         }
     }
 
@@ -68,7 +69,10 @@ impl ContainerProcess {
 
     /// Installs the seccomp filter immediately, so that it also applies to hooks.
     pub(super) fn install_filter_now(&self) -> Result<()> {
-        self.install_filter_if_privileged()?.map_or(Ok(()), install)
+        if let Some(filter) = self.install_filter_if_privileged()? {
+            install(filter)?;
+        }
+        Ok(())
     }
 }
 
@@ -82,43 +86,50 @@ pub(super) fn execute(
     process: &Process,
     filter: Option<&SeccompFilter>,
 ) -> Result<Infallible> {
-    let failed = |text: String| format!("unable to start container process: {text}");
-    let name = process.args.first().ok_or_else(|| failed("args must not be empty".to_owned()))?;
+    let Some(name) = process.args.first() else { return Err(SetupError::Exec(ExecError::NoArgs)) };
     let search_path =
         process.env.iter().rev().find_map(|entry| entry.strip_prefix("PATH=")).unwrap_or_default();
-    let program = find_executable(name, search_path).map_err(failed)?;
-    let text = |text: &[u8]| {
-        CString::new(text).during(|| "argument or environment variable contains a NUL byte".into())
-    };
-    let args = process.args.iter().map(|arg| text(arg.as_bytes())).collect::<Result<Vec<_>>>()?;
-    let env = process.env.iter().map(|entry| text(entry.as_bytes())).collect::<Result<Vec<_>>>()?;
-    let path = text(program.as_os_str().as_bytes())?;
+    let program = find_executable(name, search_path).map_err(SetupError::Exec)?;
+
+    let args = to_c_strings(&process.args)?;
+    let env = to_c_strings(&process.env)?;
+    let path = to_c_string(program.as_os_str().as_bytes())?;
     channel.send(&StartupMessage::Ready).during(|| "report readiness".into())?;
+
     // Install the filter right before `exec`, so that a seccomp profile need not allow the runtime's setup
     // syscalls.
     if let Some(filter) = filter {
         install(filter)?;
     }
-    let error = sys::execute(&path, &args, &env);
-    Err(failed(format!("exec {}: {}", program.display(), error_message(&error))))
+    let cause = sys::execute(&path, &args, &env);
+    Err(SetupError::Exec(ExecError::Execve { program, cause }))
+}
+
+fn to_c_strings(texts: &[String]) -> Result<Vec<CString>> {
+    texts.iter().map(|text| to_c_string(text.as_bytes())).collect()
+}
+
+fn to_c_string(bytes: &[u8]) -> Result<CString> {
+    CString::new(bytes).during(|| "argument or environment variable contains a NUL byte".into())
 }
 
 /// Resolves an executable by path, or through `PATH` if its name has no slash.
-fn find_executable(name: &str, search_path: &str) -> Result<PathBuf> {
+fn find_executable(name: &str, search_path: &str) -> std::result::Result<PathBuf, ExecError> {
     if name.contains('/') {
         return match check_executable(Path::new(name)) {
             Ok(()) => Ok(name.into()),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                Err(format!("exec: {name:?}: stat {name}: {}", error_message(&error)))
+            Err(cause) if cause.kind() == io::ErrorKind::NotFound => {
+                Err(ExecError::NotFound { name: name.to_owned(), cause })
             }
-            Err(error) => Err(format!("exec: {name:?}: {}", error_message(&error))),
+            Err(cause) => Err(ExecError::NotExecutable { name: name.to_owned(), cause }),
         };
     }
+
     // Skip empty `PATH` entries, which would mean the image-controlled working directory.
     let mut candidates =
         search_path.split(':').filter(|dir| !dir.is_empty()).map(|dir| Path::new(dir).join(name));
     let found = candidates.find(|path| !name.is_empty() && check_executable(path).is_ok());
-    found.ok_or_else(|| format!("exec: {name:?}: executable file not found in $PATH"))
+    found.ok_or_else(|| ExecError::NotInPath { name: name.to_owned() })
 }
 
 fn check_executable(path: &Path) -> io::Result<()> {
@@ -145,13 +156,13 @@ mod tests {
         std::fs::write(path("program"), "").unwrap();
         std::fs::set_permissions(path("program"), std::fs::Permissions::from_mode(0o711)).unwrap();
         let search_path = format!("/no/such::{}", dir.path().display());
-        assert_eq!(find_executable("program", &search_path), Ok(path("program").into()));
-        assert_eq!(find_executable(&path("program"), ""), Ok(path("program").into()));
+        assert_eq!(find_executable("program", &search_path).unwrap(), dir.path().join("program"));
+        assert_eq!(find_executable(&path("program"), "").unwrap(), dir.path().join("program"));
         for name in ["missing", "plain", "folder", ""] {
             let expected = format!("exec: {name:?}: executable file not found in $PATH");
-            assert_eq!(find_executable(name, &search_path), Err(expected));
+            assert_eq!(find_executable(name, &search_path).unwrap_err().to_string(), expected);
         }
-        let named = |name: &str| find_executable(&path(name), "").unwrap_err();
+        let named = |name: &str| find_executable(&path(name), "").unwrap_err().to_string();
         let missing = path("missing");
         assert_eq!(named("missing"), format!("exec: {missing:?}: stat {missing}: no such file or directory"));
         assert_eq!(named("plain"), format!("exec: {:?}: permission denied", path("plain")));

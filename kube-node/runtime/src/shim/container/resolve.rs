@@ -101,19 +101,27 @@ impl RootDir {
             }
             rest.extend(reversed_components(&target));
         }
-        let fd = ancestors.pop().map_or_else(|| rustix::io::fcntl_dupfd_cloexec(&self.0, 0), Ok)?;
+
+        let fd = match ancestors.pop() {
+            Some(fd) => fd,
+            // The path leads to the root itself.
+            None => rustix::io::fcntl_dupfd_cloexec(&self.0, 0)?,
+        };
         Ok(ResolvedPath { fd, followed_symlink: links > 0 })
     }
 }
 
-/// Returns a path's components in reverse order.
+/// Returns a path's components in reverse order, so that they can be used as a stack.
 fn reversed_components(path: &Path) -> Vec<OsString> {
-    let name = |component: Component<'_>| match component {
-        Component::Normal(name) => Some(name.to_owned()),
-        Component::ParentDir => Some("..".into()),
-        Component::RootDir | Component::CurDir | Component::Prefix(_) => None,
-    };
-    path.components().rev().filter_map(name).collect()
+    let mut names = Vec::new();
+    for component in path.components().rev() {
+        match component {
+            Component::Normal(name) => names.push(name.to_owned()),
+            Component::ParentDir => names.push("..".into()),
+            Component::RootDir | Component::CurDir | Component::Prefix(_) => {}
+        }
+    }
+    names
 }
 
 fn open_or_create(

@@ -51,44 +51,74 @@ pub(super) fn enter(plan: &RootfsConfig<'_>, channel: &StartupChannel) -> Result
     let shared = clone_shared_mounts(&spec.mounts)?;
     make_root_rslave()?;
     let layers = LayersDir::open(plan).during(|| "mount the image's layers".into())?;
+
     // In a user namespace, create files as the pod's root user. Device nodes are the exception and keep their
     // host owners.
-    let act_as = |id: fn(&UserNamespace) -> u32| {
-        plan.users.map(id).map_or(Ok(()), users::set_effective_ids).during(|| "change user".into())
-    };
-    act_as(|users| users.ids.host_id)?;
+    if let Some(namespace) = plan.users {
+        users::set_effective_ids(namespace.ids.host_id).during(|| "change user".into())?;
+    }
+
     layers.mount_root(plan.overlay, plan.rootfs).during(|| format!("mount {}", plan.rootfs.display()))?;
     let root = RootDir::open(plan.rootfs).during(|| "open the root".into())?;
     for (mount, tree) in spec.mounts.iter().zip(shared) {
         apply_mount(plan, &layers, &root, mount, tree)?;
     }
+
     let terminal = set_up_dev(&root, spec)?;
     root.create(&spec.process.cwd, PathKind::Directory)
         .during(|| format!("create working directory {}", spec.process.cwd.display()))?;
     masks::make_read_only(&root, &spec.linux.readonly_paths)?;
     masks::mask(&root, &spec.linux.masked_paths)?;
-    act_as(|_| 0)?;
-    if !plan.spec.hooks.create_runtime.is_empty() {
+
+    if plan.users.is_some() {
+        users::set_effective_ids(0).during(|| "change user".into())?;
+    }
+
+    // The `createRuntime` hooks belong in the node's namespaces, so the shim runs them while this process waits.
+    if !spec.hooks.create_runtime.is_empty() {
         channel.send(&StartupMessage::Created).during(|| "request the createRuntime hooks".into())?;
         channel.receive_outcome()?;
     }
-    hooks::run(&plan.spec.hooks.create_container, &plan.oci_state("creating", getpid()))?;
+    // The `createContainer` hooks are host binaries, which are out of reach after the pivot.
+    hooks::run(&spec.hooks.create_container, &plan.oci_state("creating", getpid()))?;
+
     switch_root(&root, spec).during(|| "change the root".into())?;
     Ok(terminal)
 }
 
-/// Clones the sources of `rshared` bind mounts, which must happen before propagation to the host is cut.
+/// Clones the sources of `rshared` bind mounts, which must happen before propagation to the host is cut. The
+/// result has one entry for each mount.
 fn clone_shared_mounts(mounts: &[Mount]) -> Result<Vec<Option<OwnedFd>>> {
-    let tree = |mount: &Mount| {
-        let options = MountOptions::parse(&mount.options);
-        if mount.kind != "bind" || options.propagation != Some(Propagation::Shared) {
-            return Ok(None);
-        }
-        mounts::clone_bind_source(mount, &options)
-            .map(Some)
-            .during(|| format!("mount {}", mount.source.display()))
+    mounts.iter().map(clone_if_shared).collect()
+}
+
+fn clone_if_shared(mount: &Mount) -> Result<Option<OwnedFd>> {
+    let options = MountOptions::parse(&mount.options);
+    if mount.kind != "bind" || options.propagation != Some(Propagation::Shared) {
+        return Ok(None);
+    }
+    let tree =
+        mounts::clone_bind_source(mount, &options).during(|| format!("mount {}", mount.source.display()))?;
+    Ok(Some(tree))
+}
+
+/// Returns the source of a bind mount as a detached mount, idmapped if its options ask for that.
+fn bind_source(
+    mount: &Mount,
+    options: &MountOptions,
+    shared: Option<OwnedFd>,
+    users: Option<&UserNamespace>,
+) -> io::Result<OwnedFd> {
+    let tree = match shared {
+        Some(tree) => tree,
+        None => mounts::clone_bind_source(mount, options)?,
     };
-    mounts.iter().map(tree).collect()
+    if let Some(users) = users
+        && options.has(oci::ID_MAP)
+    {
+        users.idmap_mount(&tree)?;
+    }
+    Ok(tree)
 }
 
 /// Applies one mount of the spec. `shared` is the bind source, if it had to be cloned before propagation was cut.
@@ -100,16 +130,12 @@ fn apply_mount(
     shared: Option<OwnedFd>,
 ) -> Result<()> {
     let options = MountOptions::parse(&mount.options);
-    let source = || {
-        let tree = shared.map_or_else(|| mounts::clone_bind_source(mount, &options), Ok)?;
-        plan.users.filter(|_| options.has(oci::ID_MAP)).map_or(Ok(()), |users| users.idmap_mount(&tree))?;
-        Ok(tree)
-    };
     if options.has(oci::COPY_UP) {
         copy::copy_up(root, mount)?;
     }
+
     match mount.kind.as_str() {
-        "bind" => mounts::bind(root, mount, &options, source()),
+        "bind" => mounts::bind(root, mount, &options, bind_source(mount, &options, shared, plan.users)),
         oci::IMAGE_MOUNT_TYPE => {
             mounts::bind(root, mount, &options, layers.image_volume(mount, &options, plan.bundle))
         }
@@ -122,8 +148,8 @@ fn apply_mount(
 
 /// Creates the device nodes and the pty. A `/dev` that is bind-mounted from the host is left unmodified.
 fn set_up_dev(root: &RootDir, spec: &Spec) -> Result<Option<terminal::PtyPair>> {
-    let is_dev_bind = |mount: &Mount| mount.destination == Path::new("/dev") && mount.kind == "bind";
-    let has_host_dev = spec.mounts.iter().any(is_dev_bind);
+    let has_host_dev =
+        spec.mounts.iter().any(|mount| mount.destination == Path::new("/dev") && mount.kind == "bind");
     if !has_host_dev {
         devices::populate(root, &spec.linux.devices)?;
     }

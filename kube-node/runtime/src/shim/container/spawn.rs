@@ -8,7 +8,7 @@ use rustix::process::{
 };
 
 use super::channel::{StartupChannel, StartupMessage};
-use super::{ErrorContext, Result};
+use super::{ErrorContext, Result, SetupError};
 use crate::shim::sys;
 
 /// A process that has successfully called `exec`.
@@ -29,15 +29,16 @@ pub(super) fn spawn<T>(
 ) -> Result<SpawnedProcess> {
     let (shim_end, child_end) = StartupChannel::pair().during(|| "create a socket pair".into())?;
     let intermediate = sys::fork(move || {
-        if let Err(text) = run_intermediate(&child_end, outside, inside) {
-            // Sending the error message does not fail, because the shim reads the startup channel until EOF.
-            let _sent = child_end.send(&StartupMessage::Failed(text));
+        if let Err(error) = run_intermediate(&child_end, outside, inside) {
+            report_failure(&child_end, &error);
         }
     })
     .during(|| "fork".into())?;
-    let messages = StartupProgress::receive_all(&shim_end, on_created);
-    let _reaped = waitpid(Some(intermediate), WaitOptions::empty());
-    messages.and_then(StartupProgress::into_result)
+
+    let progress = StartupProgress::receive_all(&shim_end, on_created);
+    // If this fails, the shim's event loop reaps the intermediate process.
+    let _ = waitpid(Some(intermediate), WaitOptions::empty());
+    progress?.into_result()
 }
 
 fn run_intermediate<T>(
@@ -49,12 +50,19 @@ fn run_intermediate<T>(
     // non-dumpable to keep those processes from inspecting them.
     set_dumpable_behavior(DumpableBehavior::NotDumpable).during(|| "make the process non-dumpable".into())?;
     let prepared = outside(channel)?;
+
     let pid = sys::fork(|| {
-        let Err(text) = inside(channel, prepared);
-        let _sent = channel.send(&StartupMessage::Failed(text));
+        let Err(error) = inside(channel, prepared);
+        report_failure(channel, &error);
     })
     .during(|| "fork the container's process".into())?;
     channel.send(&StartupMessage::Forked(pid)).during(|| "report the PID".into())
+}
+
+/// Sends a forked child's error to the shim.
+fn report_failure(channel: &StartupChannel, error: &SetupError) {
+    // Sending the error message does not fail, because the shim reads the startup channel until EOF.
+    let _ = channel.send(&StartupMessage::Failed(error.to_string()));
 }
 
 /// The startup messages received from the forked children.
@@ -63,45 +71,50 @@ struct StartupProgress {
     pid: Option<Pid>,
     terminal: Option<OwnedFd>,
     ready: bool,
-    failure: Option<String>,
+    failure: Option<SetupError>,
 }
 
 impl StartupProgress {
+    /// Receives messages until both children have exited or called `exec`.
     fn receive_all(channel: &StartupChannel, on_created: impl Fn(Pid) -> Result<()>) -> Result<Self> {
-        let mut messages = Self::default();
-        let mut is_waiting = false;
+        let mut progress = Self::default();
+        let mut is_child_waiting = false;
         while let Some(message) = channel.receive().during(|| "listen to the container's process".into())? {
             match message {
-                StartupMessage::Forked(pid) => messages.pid = Some(pid),
-                StartupMessage::Terminal(master) => messages.terminal = Some(master),
-                StartupMessage::Created => is_waiting = true,
-                StartupMessage::Ready => messages.ready = true,
-                StartupMessage::Failed(text) => messages.failure = Some(text),
+                StartupMessage::Forked(pid) => progress.pid = Some(pid),
+                StartupMessage::Terminal(master) => progress.terminal = Some(master),
+                StartupMessage::Created => is_child_waiting = true,
+                StartupMessage::Ready => progress.ready = true,
+                StartupMessage::Failed(message) => progress.failure = Some(SetupError::Reported { message }),
             }
+
             // `Forked` and `Created` come from different processes, in either order.
-            if is_waiting && let Some(pid) = messages.pid {
-                is_waiting = false;
-                let _killed = channel.send_outcome(on_created(pid));
+            if is_child_waiting && let Some(pid) = progress.pid {
+                is_child_waiting = false;
+                let outcome = on_created(pid);
+                // The child may have been killed meanwhile, which shows as a missing `Ready`.
+                let _ = channel.send_outcome(outcome);
             }
         }
-        Ok(messages)
+        Ok(progress)
     }
 
     fn into_result(self) -> Result<SpawnedProcess> {
-        let failure = self.failure.or_else(|| {
+        let error = match self.failure {
+            Some(error) => error,
             // The process died without a message, most likely from an OOM kill, which nothing else would report.
-            (!self.ready).then(|| "the process was killed before it could execute its program".to_owned())
-        });
-        match (self.pid, failure) {
-            (Some(pid), None) => Ok(SpawnedProcess { pid, terminal: self.terminal }),
-            (None, None) => Err("the process has no PID".to_owned()),
-            (pid, Some(text)) => {
-                if let Some(pid) = pid {
-                    let _ended = kill_process(pid, Signal::KILL);
-                    let _reaped = waitpid(Some(pid), WaitOptions::empty());
-                }
-                Err(text)
+            None if !self.ready => SetupError::KilledBeforeExec,
+            None => {
+                let pid = self.pid.ok_or(SetupError::NoPid)?;
+                return Ok(SpawnedProcess { pid, terminal: self.terminal });
             }
+        };
+
+        if let Some(pid) = self.pid {
+            // Ignore errors: the process has usually exited already.
+            let _ = kill_process(pid, Signal::KILL);
+            let _ = waitpid(Some(pid), WaitOptions::empty());
         }
+        Err(error)
     }
 }

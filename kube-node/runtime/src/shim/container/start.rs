@@ -17,7 +17,7 @@ use super::program::{self, ContainerProcess};
 use super::rootfs::{self, RootfsConfig};
 use super::spawn::spawn;
 use super::stdio::{self, ChildStdio};
-use super::{ErrorContext, Result, apparmor, hooks, keyring};
+use super::{ErrorContext, Result, SetupError, apparmor, hooks, keyring};
 use crate::shim::protocol::{ShimConfig, StartContainer, Streams};
 use crate::shim::seccomp::SeccompFilter;
 use crate::shim::sys::{self, Namespaces};
@@ -45,15 +45,24 @@ pub(in crate::shim) fn start(
         id: &request.id,
         bundle: &request.bundle,
     };
+
     let started =
         create_cgroup(hierarchies, &request.cgroup, &spec).and_then(|()| run(&plan, &program, request));
-    started.map_err(|text| {
-        let killed = hierarchies.oom_kills(&request.cgroup) > 0;
-        // Remove the cgroup of a container that failed to start.
-        let _busy = hierarchies.remove(&request.cgroup);
-        run_poststop_hooks(node, &request.id, &request.bundle);
-        if killed { format!("container init was OOM-killed (memory limit too low?): {text}") } else { text }
-    })
+    let error = match started {
+        Ok(launched) => return Ok(launched),
+        Err(error) => error,
+    };
+
+    // The OOM kill count disappears with the cgroup, so read it first.
+    let is_oom_killed = hierarchies.oom_kills(&request.cgroup) > 0;
+    // A cgroup that is still busy is removed later, with the pod's.
+    let _ = hierarchies.remove(&request.cgroup);
+    run_poststop_hooks(node, &request.id, &request.bundle);
+
+    if is_oom_killed {
+        return Err(SetupError::OomKilled { cause: Box::new(error) });
+    }
+    Err(error)
 }
 
 /// Runs the `poststop` hooks of a container that has exited or failed to start.
@@ -93,7 +102,9 @@ fn run(
     request: &StartContainer,
 ) -> Result<LaunchedProcess> {
     let process = &program.process;
-    let (shim_stdio, child_stdio) = stdio::open(process.terminal, Streams::new(request.stdin, true, true))?;
+    let streams = Streams { stdin: request.stdin, stdout: true, stderr: true };
+    let (shim_stdio, child_stdio) = stdio::open(process.terminal, streams)?;
+
     let spawned = spawn(
         |_| {
             let joined = plan.hierarchies.add_process(&request.cgroup, getpid());
@@ -126,10 +137,12 @@ pub(super) fn reset_inherited_state(cgroup: &str, process: &Process) -> Result<(
 fn choose_pid_namespace(spec: &Spec) -> Result<()> {
     let context = || "enter the PID namespace".to_owned();
     let pid_namespace = spec.linux.namespaces.iter().find(|namespace| namespace.kind == NamespaceKind::Pid);
-    match pid_namespace.map(|namespace| &namespace.path) {
-        None => Ok(()),
-        Some(None) => sys::unshare(Namespaces::NEWPID).during(context),
-        Some(Some(path)) => {
+    // Without an entry, the container shares the host's PID namespace.
+    let Some(pid_namespace) = pid_namespace else { return Ok(()) };
+
+    match &pid_namespace.path {
+        None => sys::unshare(Namespaces::NEWPID).during(context),
+        Some(path) => {
             let file = File::open(path).during(|| format!("open {}", path.display()))?;
             move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::ProcessID)).during(context)
         }
@@ -148,11 +161,15 @@ fn init_container(
         plan.spec.linux.namespaces.iter().any(|namespace| namespace.kind == NamespaceKind::Cgroup);
     namespaces.set(Namespaces::NEWCGROUP, has_cgroup_namespace);
     sys::unshare(namespaces).during(|| "make namespaces".into())?;
-    let profile = apparmor::PendingAppArmorTransition::prepare(process)?;
+
+    let transition = apparmor::PendingAppArmorTransition::prepare(process)?;
     let terminal = rootfs::enter(plan, channel)?;
     // Apply the AppArmor profile after the `createContainer` hooks, which are host binaries.
-    profile.apply()?;
+    if let Some(transition) = transition {
+        transition.apply()?;
+    }
     child_stdio.install(channel, process, plan.users, terminal)?;
+
     if let Some(users) = plan.users {
         // Create a mount namespace that the pod's user namespace owns. There the container may add mounts,
         // while the kernel locks those that the runtime made.

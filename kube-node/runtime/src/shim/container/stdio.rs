@@ -12,7 +12,7 @@ use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout, stdin};
 use super::channel::{StartupChannel, StartupMessage};
 use super::spawn::SpawnedProcess;
 use super::terminal::PtyPair;
-use super::{ErrorContext, Result};
+use super::{ErrorContext, Result, SetupError};
 use crate::shim::protocol::Streams;
 use crate::shim::task::LaunchedProcess;
 use crate::shim::users::UserNamespace;
@@ -28,7 +28,7 @@ pub(super) struct ShimStdio {
 /// The child process's ends of the stdio streams.
 #[derive(Debug)]
 pub(super) enum ChildStdio {
-    Pipes([OwnedFd; 3]),
+    Pipes { stdin: OwnedFd, stdout: OwnedFd, stderr: OwnedFd },
     Terminal,
 }
 
@@ -41,23 +41,35 @@ pub(super) fn open(terminal: bool, streams: Streams) -> Result<(ShimStdio, Child
 }
 
 fn pipes(streams: Streams) -> io::Result<(ShimStdio, ChildStdio)> {
-    let null = || fs::File::options().read(true).write(true).open("/dev/null").map(OwnedFd::from);
-    let output = |enabled: bool| -> io::Result<(Option<PipeReader>, OwnedFd)> {
-        if !enabled {
-            return Ok((None, null()?));
-        }
-        let (reader, writer) = pipe()?;
-        Ok((Some(reader), writer.into()))
-    };
-    let (stdin, child_stdin) = if streams.stdin {
-        let (reader, writer) = pipe()?;
-        (Some(writer), OwnedFd::from(reader))
-    } else {
-        (None, null()?)
-    };
-    let (stdout, child_stdout) = output(streams.stdout)?;
-    let (stderr, child_stderr) = output(streams.stderr)?;
-    Ok((ShimStdio { stdin, stdout, stderr }, ChildStdio::Pipes([child_stdin, child_stdout, child_stderr])))
+    let (stdin, child_stdin) = input_pipe(streams.stdin)?;
+    let (stdout, child_stdout) = output_pipe(streams.stdout)?;
+    let (stderr, child_stderr) = output_pipe(streams.stderr)?;
+
+    let shim_stdio = ShimStdio { stdin, stdout, stderr };
+    let child_stdio = ChildStdio::Pipes { stdin: child_stdin, stdout: child_stdout, stderr: child_stderr };
+    Ok((shim_stdio, child_stdio))
+}
+
+/// Returns the shim's and the child's end of stdin. Without a connection, the child gets `/dev/null`.
+fn input_pipe(is_connected: bool) -> io::Result<(Option<PipeWriter>, OwnedFd)> {
+    if !is_connected {
+        return Ok((None, open_null()?));
+    }
+    let (reader, writer) = pipe()?;
+    Ok((Some(writer), reader.into()))
+}
+
+/// Returns the shim's and the child's end of an output stream. Without a connection, the child gets `/dev/null`.
+fn output_pipe(is_connected: bool) -> io::Result<(Option<PipeReader>, OwnedFd)> {
+    if !is_connected {
+        return Ok((None, open_null()?));
+    }
+    let (reader, writer) = pipe()?;
+    Ok((Some(reader), writer.into()))
+}
+
+fn open_null() -> io::Result<OwnedFd> {
+    fs::File::options().read(true).write(true).open("/dev/null").map(OwnedFd::from)
 }
 
 impl ShimStdio {
@@ -88,18 +100,22 @@ impl ChildStdio {
         users: Option<&UserNamespace>,
         terminal: Option<PtyPair>,
     ) -> Result<()> {
-        let uid = users.map_or(Some(process.user.uid), |users| users.ids.map_to_host(process.user.uid));
-        let uid = uid.ok_or("the user is not in the pod's user namespace")?;
+        // This process is still in the host's user namespace, so it needs the host's ID of the user.
+        let uid = match users {
+            Some(users) => users.ids.map_to_host(process.user.uid).ok_or(SetupError::UserNotMapped)?,
+            None => process.user.uid,
+        };
+
         let context = || "set standard streams".to_owned();
         match (self, terminal) {
-            (Self::Pipes([stdin, stdout, stderr]), _) => {
+            (Self::Pipes { stdin, stdout, stderr }, _) => {
                 dup_to_stdio([stdin.as_fd(), stdout.as_fd(), stderr.as_fd()], uid).during(context)
             }
             (Self::Terminal, Some(PtyPair { master, slave })) => {
                 dup_to_stdio([slave.as_fd(); 3], uid).during(context)?;
                 channel.send(&StartupMessage::Terminal(master)).during(context)
             }
-            (Self::Terminal, None) => Err("the process has no terminal".to_owned()),
+            (Self::Terminal, None) => Err(SetupError::NoTerminal),
         }
     }
 }

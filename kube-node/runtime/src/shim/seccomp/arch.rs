@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 
 use kube_node_host::oci::Seccomp;
 
-use super::instruction::{ClassicBpfInstruction, GREATER_OR_EQUAL, compare, load, ret, skip};
+use super::CompileError;
+use super::instruction::{
+    ClassicBpfInstruction, GREATER_OR_EQUAL, SYSCALL_NUMBER_OFFSET, compare, load, ret, skip,
+};
 use super::verdict::{self, RET_ENOSYS, SyscallRules};
 
 /// A syscall architecture (ABI), such as `SCMP_ARCH_X86_64`.
@@ -41,12 +44,18 @@ pub(super) const HOST_ARCHES: &[SyscallArch] = if cfg!(target_arch = "x86_64") {
     &[]
 };
 
-/// The syscalls that the `syscalls` crate does not know by their seccomp profile names.
-const EXTRA_SYSCALLS: [(&str, &str, u32); 4] = [
-    (AARCH64.name, "newfstatat", 79),
-    (ARM.name, "breakpoint", ARM_PRIVATE_BASE + 1),
-    (ARM.name, "cacheflush", ARM_PRIVATE_BASE + 2),
-    (ARM.name, "set_tls", ARM_PRIVATE_BASE + 5),
+/// A syscall that the `syscalls` crate does not know by its seccomp profile name.
+struct ExtraSyscall {
+    arch: &'static str,
+    name: &'static str,
+    number: u32,
+}
+
+const EXTRA_SYSCALLS: [ExtraSyscall; 4] = [
+    ExtraSyscall { arch: AARCH64.name, name: "newfstatat", number: 79 },
+    ExtraSyscall { arch: ARM.name, name: "breakpoint", number: ARM_PRIVATE_BASE + 1 },
+    ExtraSyscall { arch: ARM.name, name: "cacheflush", number: ARM_PRIVATE_BASE + 2 },
+    ExtraSyscall { arch: ARM.name, name: "set_tls", number: ARM_PRIVATE_BASE + 5 },
 ];
 
 /// The base number of 32-bit ARM's private syscalls, far above the common syscalls, whose range keeps growing.
@@ -56,8 +65,19 @@ const ARM_PRIVATE_BASE: u32 = 0xf_0000;
 /// support.
 const X32_SYSCALL_BIT: u32 = 0x4000_0000;
 
-/// A range of syscall numbers, from this number up to the next range, with the instructions that handle it.
-type SyscallRange = (u32, Vec<ClassicBpfInstruction>);
+/// A range of syscall numbers, from `first` up to the next range, with the instructions that handle it.
+#[derive(Debug)]
+struct SyscallRange {
+    first: u32,
+    instructions: Vec<ClassicBpfInstruction>,
+}
+
+impl SyscallRange {
+    /// Creates a range whose syscalls all get `action`, whatever their arguments.
+    fn with_action(first: u32, action: u32) -> Self {
+        Self { first, instructions: vec![ret(action)] }
+    }
+}
 
 impl SyscallArch {
     /// Compiles the section of the filter that handles this architecture's syscalls.
@@ -65,61 +85,74 @@ impl SyscallArch {
         &self,
         profile: &Seccomp,
         rules: &BTreeMap<&str, SyscallRules<'_>>,
-    ) -> Result<Vec<ClassicBpfInstruction>, String> {
-        let mut part = vec![load(0)];
-        part.extend(emit_binary_search(&self.ranges(profile, rules)?)?);
-        Ok(part)
+    ) -> Result<Vec<ClassicBpfInstruction>, CompileError> {
+        let ranges = self.ranges(profile, rules)?;
+        let mut section = vec![load(SYSCALL_NUMBER_OFFSET)];
+        section.extend(emit_binary_search(&ranges)?);
+        Ok(section)
     }
 
     fn syscall_number(&self, name: &str) -> Option<u32> {
-        let other = EXTRA_SYSCALLS.iter().find(|(arch, syscall, _)| (*arch, *syscall) == (self.name, name));
-        other.map(|(.., number)| *number).or_else(|| u32::try_from((self.number)(name)?).ok())
+        if let Some(extra) = EXTRA_SYSCALLS.iter().find(|extra| extra.arch == self.name && extra.name == name)
+        {
+            return Some(extra.number);
+        }
+        let number = (self.number)(name)?;
+        u32::try_from(number).ok()
     }
 
+    /// Divides all syscall numbers into ranges with the same handling, in ascending order.
     fn ranges(
         &self,
         profile: &Seccomp,
         rules: &BTreeMap<&str, SyscallRules<'_>>,
-    ) -> Result<Vec<SyscallRange>, String> {
-        let numbered = rules.iter().filter_map(|(name, rules)| Some((self.syscall_number(name)?, rules)));
-        let calls: BTreeMap<u32, &SyscallRules<'_>> = numbered.collect();
-        let default = verdict::default_action(profile);
-        let unknown = super::newer_syscall_action(profile);
-        let mut ranges: Vec<SyscallRange> = Vec::new();
+    ) -> Result<Vec<SyscallRange>, CompileError> {
+        // A syscall that this architecture lacks is skipped.
+        let rules_by_number: BTreeMap<u32, &SyscallRules<'_>> =
+            rules.iter().filter_map(|(name, rules)| Some((self.syscall_number(name)?, rules))).collect();
+        let default_action = verdict::default_action(profile);
+        let newer_action = super::newer_syscall_action(profile);
+
+        let mut ranges = Vec::new();
         let mut next = 0;
-        for (number, rules) in &calls {
-            if *number > next {
-                let is_newer = next < ARM_PRIVATE_BASE && *number > ARM_PRIVATE_BASE;
-                ranges.push((next, vec![ret(if is_newer { unknown } else { default })]));
+        for (number, rules) in rules_by_number {
+            if number > next {
+                // Newer syscalls get numbers in the gap below ARM's private ones.
+                let is_newer = next < ARM_PRIVATE_BASE && number > ARM_PRIVATE_BASE;
+                let action = if is_newer { newer_action } else { default_action };
+                ranges.push(SyscallRange::with_action(next, action));
             }
-            ranges.push((*number, rules.instructions(profile)?));
+            ranges.push(SyscallRange { first: number, instructions: rules.instructions(profile)? });
             next = number + 1;
         }
-        ranges.push((next, vec![ret(unknown)]));
-        if self.name == "SCMP_ARCH_X86_64" {
-            ranges.push((X32_SYSCALL_BIT, vec![ret(RET_ENOSYS)]));
+
+        ranges.push(SyscallRange::with_action(next, newer_action));
+        if self.name == X86_64.name {
+            ranges.push(SyscallRange::with_action(X32_SYSCALL_BIT, RET_ENOSYS));
         }
-        ranges.dedup_by(|range, before| range.1 == before.1);
+        ranges.dedup_by(|range, previous| range.instructions == previous.instructions);
         Ok(ranges)
     }
 }
 
 /// Emits a binary search for the range that contains the loaded syscall number.
-fn emit_binary_search(ranges: &[SyscallRange]) -> Result<Vec<ClassicBpfInstruction>, String> {
-    let (left, right) = ranges.split_at(ranges.len() / 2);
-    let Some((first, _)) = right.first().filter(|_| !left.is_empty()) else {
-        return Ok(right.first().map(|(_, then)| then.clone()).unwrap_or_default());
-    };
-    let left = emit_binary_search(left)?;
-    let right = emit_binary_search(right)?;
+fn emit_binary_search(ranges: &[SyscallRange]) -> Result<Vec<ClassicBpfInstruction>, CompileError> {
+    let (lower, upper) = ranges.split_at(ranges.len() / 2);
+    let Some(pivot) = upper.first() else { return Ok(Vec::new()) };
+    if lower.is_empty() {
+        return Ok(pivot.instructions.clone());
+    }
+
+    let lower = emit_binary_search(lower)?;
+    let upper = emit_binary_search(upper)?;
     // A conditional BPF jump can skip at most 255 instructions.
-    let mut found = match u8::try_from(left.len()) {
-        Ok(length) => vec![compare(GREATER_OR_EQUAL, *first, length, 0)],
-        Err(_) => vec![compare(GREATER_OR_EQUAL, *first, 0, 1), skip(left.len())?],
+    let mut search = match u8::try_from(lower.len()) {
+        Ok(length) => vec![compare(GREATER_OR_EQUAL, pivot.first, length, 0)],
+        Err(_) => vec![compare(GREATER_OR_EQUAL, pivot.first, 0, 1), skip(lower.len())?],
     };
-    found.extend(left);
-    found.extend(right);
-    Ok(found)
+    search.extend(lower);
+    search.extend(upper);
+    Ok(search)
 }
 
 #[cfg(test)]
@@ -148,7 +181,7 @@ mod tests {
         let profile = json!({"defaultAction": "SCMP_ACT_ERRNO", "syscalls": [rule]});
         let profile: Seccomp = serde_json::from_value(profile).unwrap();
         let ranges = ARM.ranges(&profile, &SyscallRules::by_name(&profile)).unwrap();
-        assert_eq!(ranges.iter().map(|(first, _)| *first).collect::<Vec<_>>(), [0, 3, 4, 0xf_0005, 0xf_0006]);
-        assert_eq!(ranges[2].1, [ret(RET_ENOSYS)]);
+        assert_eq!(ranges.iter().map(|range| range.first).collect::<Vec<_>>(), [0, 3, 4, 0xf_0005, 0xf_0006]);
+        assert_eq!(ranges[2].instructions, [ret(RET_ENOSYS)]);
     }
 }

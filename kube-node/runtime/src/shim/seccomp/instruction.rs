@@ -1,5 +1,7 @@
 //! The classic BPF instructions that seccomp filters use.
 
+use super::CompileError;
+
 /// A classic BPF instruction (`struct sock_filter`).
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,14 +22,18 @@ pub(super) const GREATER: u16 = 0x25;
 pub(super) const GREATER_OR_EQUAL: u16 = 0x35;
 pub(super) const RETURN: u16 = 0x06;
 
-pub(super) const KILL_PROCESS: u32 = 0x8000_0000;
+pub(super) const KILL_PROCESS: u32 = libc::SECCOMP_RET_KILL_PROCESS;
+
+// The offsets of the fields in `struct seccomp_data`.
+pub(super) const SYSCALL_NUMBER_OFFSET: u32 = 0;
+pub(super) const ARCH_OFFSET: u32 = 4;
+pub(super) const ARGS_OFFSET: u32 = 16;
 
 const fn statement(code: u16, operand: u32) -> ClassicBpfInstruction {
     ClassicBpfInstruction { code, jump_true: 0, jump_false: 0, operand }
 }
 
-/// Loads a word of `struct seccomp_data`: the syscall number at offset 0, the architecture at 4, and the
-/// arguments from 16.
+/// Loads a word of `struct seccomp_data` into the accumulator.
 pub(super) const fn load(offset: u32) -> ClassicBpfInstruction {
     statement(LOAD, offset)
 }
@@ -43,8 +49,8 @@ pub(super) const fn ret(value: u32) -> ClassicBpfInstruction {
 }
 
 /// Jumps forward unconditionally by `count` instructions.
-pub(super) fn skip(count: usize) -> Result<ClassicBpfInstruction, String> {
-    let count = u32::try_from(count).map_err(|_| "the seccomp profile is too large".to_owned())?;
+pub(super) fn skip(count: usize) -> Result<ClassicBpfInstruction, CompileError> {
+    let count = u32::try_from(count).map_err(|_| CompileError::JumpTooFar)?;
     Ok(statement(JUMP, count))
 }
 

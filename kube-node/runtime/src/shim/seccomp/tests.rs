@@ -51,7 +51,7 @@ fn run(filter: &SeccompFilter, arch: u32, number: u32, args: &[u64]) -> u32 {
 }
 
 fn compile(profile: Value) -> Result<SeccompFilter, String> {
-    SeccompFilter::compile(&serde_json::from_value(profile).unwrap())
+    SeccompFilter::compile(&serde_json::from_value(profile).unwrap()).map_err(|error| error.to_string())
 }
 
 fn rule(name: &str, action: &str, args: Value) -> Value {

@@ -6,11 +6,14 @@ use rustix::process::{Signal, WaitOptions, wait};
 use super::ShimServer;
 use crate::shim::conn::{ShimConnection, ShimConnectionKind};
 use crate::shim::container::run_poststop_hooks;
+use crate::shim::processes::kill_container;
 use crate::shim::protocol::{Event, Exit, Frame};
-use crate::shim::task::ShimProcess;
 
 /// The time to keep reading an exited process's output, whose pipes its children may still hold open.
 const DRAIN_TIMEOUT: SignedDuration = SignedDuration::from_secs(2);
+/// As in shells, the exit code of a process that a signal killed is this plus the signal's number.
+const SIGNAL_EXIT_CODE_BASE: i32 = 128;
+const UNKNOWN_EXIT_CODE: i32 = 255;
 
 impl ShimServer {
     /// Reaps exited children: the pod's own processes, and orphans that were reparented to the shim.
@@ -20,13 +23,18 @@ impl ShimServer {
             else {
                 continue;
             };
+
             let signal = status.terminating_signal();
-            let code = signal.map_or_else(|| status.exit_status().unwrap_or(255), |signal| 128 + signal);
+            let code = match signal {
+                Some(signal) => SIGNAL_EXIT_CODE_BASE + signal,
+                None => status.exit_status().unwrap_or(UNKNOWN_EXIT_CODE),
+            };
             let oom = task.is_init && self.hierarchies.oom_kills(&task.cgroup) > 0;
             task.exit = Some(Exit { code, signal, oom, at: Timestamp::now() });
+
             if task.is_init {
                 // In a shared PID namespace, a container's other processes do not die with its init process.
-                crate::shim::processes::kill_container(&self.hierarchies, &task.cgroup);
+                kill_container(&self.hierarchies, &task.cgroup);
             }
         }
     }
@@ -34,12 +42,16 @@ impl ShimServer {
     /// Reports the exit of each process whose output has been drained.
     pub(super) fn finish_tasks(&mut self) {
         let now = Timestamp::now();
-        let finished = |task: &ShimProcess| {
-            task.exit.filter(|exit| task.is_drained() || now.duration_since(exit.at) > DRAIN_TIMEOUT)
-        };
-        let exited: Vec<(u64, Exit)> =
-            self.tasks.iter().filter_map(|(id, task)| Some((*id, finished(task)?))).collect();
-        for (id, exit) in exited {
+        let mut finished = Vec::new();
+        for (id, task) in &self.tasks {
+            if let Some(exit) = task.exit
+                && (task.is_drained() || now.duration_since(exit.at) > DRAIN_TIMEOUT)
+            {
+                finished.push((*id, exit));
+            }
+        }
+
+        for (id, exit) in finished {
             let Some(task) = self.tasks.remove(&id) else { continue };
             if task.is_init {
                 self.record_exit(&task.container, exit);
@@ -54,8 +66,8 @@ impl ShimServer {
     }
 
     fn record_exit(&mut self, id: &str, exit: Exit) {
-        if let Some((bundle, _)) = self.bundles.get(id) {
-            run_poststop_hooks(&self.node, id, bundle);
+        if let Some(paths) = self.containers.get(id) {
+            run_poststop_hooks(&self.node, id, &paths.bundle);
         }
         if let Some(container) = self.report.containers.iter_mut().find(|container| container.id == id) {
             container.exit = Some(exit);
@@ -78,7 +90,8 @@ impl ShimServer {
             let Some(task) = self.tasks.get_mut(&task) else { continue };
             task.conns.retain(|(conn, _)| *conn != id);
             if !task.is_init {
-                let _ended = task.signal(Signal::KILL);
+                // Ignore the error: the process may have exited already.
+                let _ = task.signal(Signal::KILL);
             } else if task.stdin_once {
                 task.close_stdin();
             }
