@@ -19,6 +19,8 @@ use serde_json::json;
 use crate::config::BuiltinComponent;
 use crate::resolve::specs::{DisabledSpec, LoadBalancerSpec};
 
+/// The EndpointSlice of the built-in cluster DNS.
+const DNS_SLICE: &str = "kube-dns-node";
 const FINALIZER: &str = "service.kubernetes.io/load-balancer-cleanup";
 /// A marker file that records that the Service rules were removed. The cleanup also removes the NetworkPolicy
 /// rules, so it must not run at every start.
@@ -72,11 +74,15 @@ async fn remove_objects(
 async fn remove_dns_objects(admin: &Client) -> Result<(), Failure> {
     let services = objects::namespaced::<Service>(admin, "kube-system");
     let slices = objects::namespaced::<EndpointSlice>(admin, "kube-system");
-    if slices.get_opt("kube-dns-node").await?.is_some() {
+
+    // Another DNS server's Service may have the same name. The built-in one has this slice, and no selector.
+    if slices.get_opt(DNS_SLICE).await?.is_some() {
         objects::delete_if(&services, "kube-dns", |service| service.data["spec"]["selector"].is_null())
             .await?;
     }
-    objects::delete_if(&slices, "kube-dns-node", |_| true).await
+
+    // The slice goes last, because a retry needs it to recognize the Service.
+    objects::delete_if(&slices, DNS_SLICE, |_| true).await
 }
 
 async fn remove_storage_classes(admin: &Client) -> Result<(), Failure> {

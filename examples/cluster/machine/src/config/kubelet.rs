@@ -24,20 +24,26 @@ const IMAGE_GC_MARGIN: u8 = 5;
 
 const PID_SIGNAL: &str = "pid.available";
 
-/// The kubelet fields that the administrator cannot override, each with a hint at the flag to use instead, if any.
-const RESERVED_FIELDS: [(&str, &str); 12] = [
-    ("port", ": use --kubelet-port"),
-    ("containerRuntimeEndpoint", ": use --runtime"),
-    ("cgroupDriver", ": use --cgroup-driver"),
-    ("address", ""),
-    ("authentication", ""),
-    ("authorization", ""),
-    ("clusterDomain", ": use --cluster-domain"),
-    ("enableServer", ""),
-    ("podLogsDir", ""),
-    ("staticPodPath", ""),
-    ("tlsCertFile", ""),
-    ("tlsPrivateKeyFile", ""),
+/// A kubelet field that the administrator cannot override.
+struct ReservedField {
+    name: &'static str,
+    /// The flag to use instead.
+    flag: Option<&'static str>,
+}
+
+const RESERVED_FIELDS: [ReservedField; 12] = [
+    ReservedField { name: "port", flag: Some("--kubelet-port") },
+    ReservedField { name: "containerRuntimeEndpoint", flag: Some("--runtime") },
+    ReservedField { name: "cgroupDriver", flag: Some("--cgroup-driver") },
+    ReservedField { name: "address", flag: None },
+    ReservedField { name: "authentication", flag: None },
+    ReservedField { name: "authorization", flag: None },
+    ReservedField { name: "clusterDomain", flag: Some("--cluster-domain") },
+    ReservedField { name: "enableServer", flag: None },
+    ReservedField { name: "podLogsDir", flag: None },
+    ReservedField { name: "staticPodPath", flag: None },
+    ReservedField { name: "tlsCertFile", flag: None },
+    ReservedField { name: "tlsPrivateKeyFile", flag: None },
 ];
 
 impl ResolvedSettings {
@@ -135,9 +141,10 @@ impl ResolvedSettings {
         overrides: &Value,
         config: &mut kube_node::Config,
     ) -> Result<(), Failure> {
-        for (field, hint) in RESERVED_FIELDS {
-            if overrides.get(field).is_some() {
-                return Err(format!("--kubelet-arg: `cluster` sets {field} itself{hint}").into());
+        for ReservedField { name, flag } in RESERVED_FIELDS {
+            if overrides.get(name).is_some() {
+                let hint = flag.map_or_default(|flag| format!(": use {flag}"));
+                return Err(format!("--kubelet-arg: `cluster` sets {name} itself{hint}").into());
             }
         }
 
@@ -154,6 +161,7 @@ impl ResolvedSettings {
             } else {
                 read.cluster_dns.clone()
             },
+            // The settings can only turn the log query off. Its directory stays the node's.
             system_log_dir: read.system_log_dir.clone().and(previous.system_log_dir),
             node_name: previous.node_name,
             node_ips: previous.node_ips,

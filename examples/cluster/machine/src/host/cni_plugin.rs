@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::failure::about;
 use kube_cluster_programs::node_role::cni;
 use kube_cluster_programs::node_role::{CniOptions, pod_network};
 use kube_cluster_programs::progress::Progress;
@@ -39,6 +40,7 @@ pub(crate) const SOCKET: &str = "network/cni.sock";
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct CniPluginFiles {
     conflist: PathBuf,
+    /// The plugin's script. The name is in the stored record, from releases that installed a symlink.
     link: PathBuf,
 }
 
@@ -67,8 +69,9 @@ pub(crate) fn maybe_run() -> Option<ExitCode> {
         fields.entry(DEL_WITHOUT_SERVER).or_insert(true.into());
     }
 
-    let env =
-        std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+    // `std::env::vars` would panic at a variable that is not UTF-8.
+    let env = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     Some(run_plugin(env, config.to_string().as_bytes(), io::stdout().lock()))
 }
 
@@ -172,6 +175,8 @@ fn conflist_text(data_dir: &Path, flags: &CniOptions, installed: &str) -> String
 
 fn install(spec: &PodNetworkSpec, files: &CniPluginFiles) -> Result<(), Failure> {
     let data_dir = &spec.node.data_dir;
+
+    // The record is written before the files, so that `uninstall` also finds those of an interrupted installation.
     let path = data_dir.join(INSTALL_RECORD_FILE);
     if json_file::read::<CniPluginFiles>(&path)?.is_some_and(|earlier| earlier != *files) {
         uninstall(data_dir)?;
@@ -181,18 +186,24 @@ fn install(spec: &PodNetworkSpec, files: &CniPluginFiles) -> Result<(), Failure>
     let installed = fs::read_to_string(&files.conflist).unwrap_or_default();
     let text = conflist_text(data_dir, &spec.cni, &installed);
 
-    let with_path = |file: &Path, error: io::Error| format!("{}: {error}", file.display());
-    for dir in [&files.link, &files.conflist].into_iter().filter_map(|file| file.parent()) {
-        fs::create_dir_all(dir).map_err(|error| with_path(dir, error))?;
-    }
+    create_parent(&files.link)?;
+    create_parent(&files.conflist)?;
 
-    install_script(&files.link, data_dir).map_err(|error| with_path(&files.link, error))?;
+    install_script(&files.link, data_dir).map_err(|error| about(files.link.display(), &error))?;
     if installed != text {
-        kubeconfig::replace(&files.conflist, &text).map_err(|error| with_path(&files.conflist, error))?;
+        kubeconfig::replace(&files.conflist, &text)
+            .map_err(|error| about(files.conflist.display(), &error))?;
     }
     Ok(())
 }
 
+fn create_parent(file: &Path) -> io::Result<()> {
+    let Some(dir) = file.parent() else { return Ok(()) };
+    fs::create_dir_all(dir).map_err(|error| about(dir.display(), &error))
+}
+
+/// Installs the plugin as a script that runs this binary.
+///
 /// A symlink would dangle in the containers of agents that look for the plugin, as Multus does.
 fn install_script(file: &Path, data_dir: &Path) -> io::Result<()> {
     let executable = shell::quote(super::executable::path());

@@ -15,11 +15,23 @@ const POD_MOUNT_DIRS: [&str; 4] = ["kubelet/pods", "kubelet/plugins", "sandboxes
 pub(crate) fn unmount_pod_mounts(dir: &Path) -> Result<(), Failure> {
     for point in mount_points()?.iter().rev() {
         if is_pod_mount(point, dir) {
-            unmount(point, UnmountFlags::DETACH)
-                .map_err(|error| format!("unmount {}: {error}", point.display()))?;
+            detach(point)?;
         }
     }
     Ok(())
+}
+
+/// A mount could not be removed.
+#[derive(Debug, thiserror::Error)]
+#[error("unmount {}: {source}", .point.display())]
+pub(super) struct UnmountError {
+    point: PathBuf,
+    source: rustix::io::Errno,
+}
+
+/// Unmounts `point` lazily, which succeeds even while its files are in use.
+pub(super) fn detach(point: &Path) -> Result<(), UnmountError> {
+    unmount(point, UnmountFlags::DETACH).map_err(|source| UnmountError { point: point.to_owned(), source })
 }
 
 /// Returns the mount points of this process, oldest first.

@@ -53,13 +53,17 @@ pub(crate) struct Neighbors {
     others: BTreeMap<PathBuf, Usage>,
 }
 
+/// The way in which running processes use a data directory.
 #[derive(Clone, Copy, Debug, Default)]
 struct Usage {
+    /// Whether a pod's shim or a rootless node's holder runs from the directory.
     has_pods: bool,
+    /// Whether the directory's node is in this thread's network namespace.
     shares_network: bool,
 }
 
 impl Neighbors {
+    /// Scans `/proc` for the neighbors of the data directory `dir`.
     pub(crate) fn find(dir: &Path) -> Self {
         let mut neighbors = Self { dir: dir.to_owned(), has_own_pods: false, others: BTreeMap::new() };
 
@@ -254,7 +258,7 @@ fn used_dirs() -> Vec<(PathBuf, Usage)> {
     for process in processes_of_this_user() {
         let shares_network =
             own_network.is_some() && fs::read_link(process.join("ns/net")).ok() == own_network;
-        let agent = Usage { has_pods: false, shares_network };
+        let without_pods = Usage { has_pods: false, shares_network };
 
         match &command_line(&process)[..] {
             [program, .., config] if program == kube_node::internal::shim::PROGRAM_NAME => {
@@ -264,19 +268,23 @@ fn used_dirs() -> Vec<(PathBuf, Usage)> {
             [_, role, dir] if role == rootless::HOLDER_ARGUMENT => {
                 used.push((dir.into(), Usage { has_pods: true, shares_network }));
             }
-            [program, _, dir] if program == dns_standby::PROGRAM => {
+            [program, _stage, dir] if program == dns_standby::PROGRAM => {
+                // In the mount namespace of a named cluster's node, the same path is another directory.
                 if is_other_file_for(&process, dir.as_ref()) {
                     continue;
                 }
-                used.push((dir.into(), agent));
+                used.push((dir.into(), without_pods));
             }
-            _ if shares_network => used.extend(locked_dirs(&process).map(|dir| (dir, agent))),
+            // Any program may embed a machine, so only its open lock file identifies it.
+            _ if shares_network => used.extend(locked_dirs(&process).map(|dir| (dir, without_pods))),
             _ => {}
         }
     }
     used
 }
 
+/// Returns the `/proc` directories of this user's processes.
+///
 /// Other users' processes are left out: they choose their own command lines, and own nothing that ours do.
 pub(super) fn processes_of_this_user() -> impl Iterator<Item = PathBuf> {
     let uid_line = format!("\nUid:\t{}\t", rustix::process::getuid().as_raw());
@@ -295,32 +303,42 @@ pub(super) fn open_files(process: &Path) -> impl Iterator<Item = PathBuf> {
     readable_entries(&process.join("fd")).filter_map(|descriptor| fs::read_link(descriptor.path()).ok())
 }
 
+/// Returns the data directory of a shim, unless its sandbox has been deleted.
 fn shim_usage(process: &Path, config: &Path, interfaces: &str) -> Option<(PathBuf, Usage)> {
     // Unlike the command line, the open log follows a directory that is renamed.
     let file = fs::read_link(process.join("fd/2")).unwrap_or_else(|_| config.to_owned());
     let sandbox = file.parent().filter(|sandbox| sandbox.join("shim.json").exists())?;
 
-    let shares_network = has_veth(sandbox, interfaces);
-    Some((sandbox.parent()?.parent()?.to_owned(), Usage { has_pods: true, shares_network }))
+    // A sandbox's directory is `DATA_DIR/sandboxes/ID`.
+    let data_dir = sandbox.parent()?.parent()?;
+    Some((data_dir.to_owned(), Usage { has_pods: true, shares_network: has_veth(sandbox, interfaces) }))
 }
 
-/// A shim is in its pod's network namespace. The built-in network names the veth after the sandbox's digest.
+/// Whether `interfaces`, the text of `/proc/PID/net/dev`, lists the host's end of a sandbox's veth pair.
+///
+/// This shows where the pod's node runs. The shim's own network namespace does not, because that is the pod's.
 pub(super) fn has_veth(sandbox: &Path, interfaces: &str) -> bool {
-    let digest =
-        ring::digest::digest(&ring::digest::SHA256, sandbox.file_name().unwrap_or_default().as_bytes());
-    digest.as_ref().get(..5).is_some_and(|prefix| interfaces.contains(&hex::encode(prefix)))
+    /// The built-in network names the veth after this many bytes of the SHA-256 digest of the sandbox's ID.
+    const NAME_BYTES: usize = 5;
+
+    let id = sandbox.file_name().unwrap_or_default();
+    let digest = ring::digest::digest(&ring::digest::SHA256, id.as_bytes());
+    digest.as_ref().get(..NAME_BYTES).is_some_and(|prefix| interfaces.contains(&hex::encode(prefix)))
 }
 
+/// Returns the directories in which a process has a file named `lock` open.
 fn locked_dirs(process: &Path) -> impl Iterator<Item = PathBuf> {
     open_files(process)
         .filter(|file| file.ends_with("lock"))
         .filter_map(|lock| lock.parent().map(Path::to_owned))
 }
 
+/// Whether the last start of `dir` simulated its containers, or none is recorded.
 fn is_simulated(dir: &Path) -> bool {
     LastRuntime::read(dir).is_none_or(|runtime| runtime.is_simulated())
 }
 
+/// Whether two data directories name the same sandbox or the same holder, as a copy and its original do.
 fn share_pods(one: &Path, other: &Path) -> bool {
     let sandboxes = generated_names(one, "sandboxes");
     let share_sandbox = sandboxes.iter().any(|name| other.join("sandboxes").join(name).exists());

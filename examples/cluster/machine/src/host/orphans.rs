@@ -84,11 +84,21 @@ impl Orphans {
 
     async fn kill_node(&self, holder: &Path) -> Result<(), Failure> {
         let Some(member) = Process::at(holder) else { return Ok(()) };
-        let is_member = |process: &Path| share_namespace("user", process, holder);
 
-        let is_holder = has_role(holder, rootless::HOLDER_ARGUMENT, &self.dir);
-        let is_in_use = processes().any(|process| is_member(&process) && uses_existing_dir(&process));
-        if !is_holder || is_in_use || is_member("/proc/self".as_ref()) {
+        // The PID may have been reused since the holder was found.
+        if !has_role(holder, rootless::HOLDER_ARGUMENT, &self.dir) {
+            return Ok(());
+        }
+
+        // The directory may only have been moved, and its node may still run from the new path.
+        let is_in_use = processes()
+            .any(|process| share_namespace("user", &process, holder) && uses_existing_dir(&process));
+        if is_in_use {
+            return Ok(());
+        }
+
+        // Killing the members of its own user namespace would end this process too.
+        if share_namespace("user", Path::new("/proc/self"), holder) {
             return Ok(());
         }
 
@@ -145,9 +155,12 @@ fn deleted_sandbox(process: &Path, dir: &Path) -> Option<PathBuf> {
     Some(sandbox.to_owned())
 }
 
+/// Whether `process` is the helper `role` of the data directory `dir`.
 fn has_role(process: &Path, role: &str, dir: &Path) -> bool {
-    let [program, argument, tag] = &command_line(process)[..] else { return false };
-    (program == role || argument == role) && canonical_path(tag.as_ref()).is_ok_and(|tag| tag == dir)
+    let [program, argument, data_dir] = &command_line(process)[..] else { return false };
+
+    // A DNS standby has its role as its program name, and a holder has it as its first argument.
+    (program == role || argument == role) && canonical_path(data_dir.as_ref()).is_ok_and(|path| path == dir)
 }
 
 /// Whether this is a machine or a shim whose data directory exists, perhaps under another name.
@@ -163,8 +176,17 @@ fn share_namespace(kind: &str, one: &Path, other: &Path) -> bool {
 /// Returns the cgroup above that of `process`, if the name of its own starts with `prefix`.
 fn parent_cgroup(process: &Path, prefix: &str) -> Option<String> {
     let memberships = fs::read_to_string(process.join("cgroup")).ok()?;
-    let mut groups = memberships.lines().filter_map(|line| line.splitn(3, ':').nth(2)?.rsplit_once('/'));
-    groups.find(|(_, name)| name.starts_with(prefix)).map(|(parent, _)| parent.to_owned())
+
+    // Each line is `HIERARCHY:CONTROLLERS:PATH`; see cgroups(7).
+    for line in memberships.lines() {
+        if let Some(path) = line.splitn(3, ':').nth(2)
+            && let Some((parent, name)) = path.rsplit_once('/')
+            && name.starts_with(prefix)
+        {
+            return Some(parent.to_owned());
+        }
+    }
+    None
 }
 
 /// Removes a cgroup unless it has other processes. A killed process takes a moment to leave it.

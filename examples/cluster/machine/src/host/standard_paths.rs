@@ -9,9 +9,9 @@ use std::path::Path;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::host;
 use kube_cluster_programs::progress::Progress;
-use rustix::mount::UnmountFlags;
 
 use super::directory::readable_entries;
+use super::mounts;
 use crate::state::volume_dirs::owner::is_same_file;
 
 const POD_LOGS: &str = "/var/log/pods";
@@ -78,21 +78,28 @@ pub(crate) fn unmount(data_dir: &Path) -> Result<(), Failure> {
                 fs::remove_file(link)?;
             }
         }
-        let _unless_used = fs::remove_dir(CONTAINER_LOGS);
+        remove_dir_if_unused(CONTAINER_LOGS);
     }
 
     for StandardPath { name, target, .. } in MOUNTS {
-        let is_mount = fs::symlink_metadata(target).is_ok_and(|target| target.is_dir());
-        if is_mount
-            && data_dir.join(name) != Path::new(target)
-            && is_same_file(&data_dir.join(name), Path::new(target))
-        {
-            rustix::mount::unmount(target, UnmountFlags::DETACH)
-                .map_err(|error| format!("unmount {target}: {error}"))?;
-            let _unless_used = fs::remove_dir(target);
+        if is_bind_mount_of(Path::new(target), &data_dir.join(name)) {
+            mounts::detach(Path::new(target))?;
+            remove_dir_if_unused(target);
         }
     }
     Ok(())
+}
+
+/// Whether `source` is bind-mounted on `target`.
+fn is_bind_mount_of(target: &Path, source: &Path) -> bool {
+    // The two are also the same file without a mount if `target` is a symlink to `source`, or is `source` itself.
+    let is_real_dir = fs::symlink_metadata(target).is_ok_and(|metadata| metadata.is_dir());
+    is_real_dir && source != target && is_same_file(source, target)
+}
+
+fn remove_dir_if_unused(dir: &str) {
+    // This fails for a directory that holds another program's files or is still mounted, which has to stay.
+    let _ = fs::remove_dir(dir);
 }
 
 /// Removes the bind mounts whose source has been deleted with the data directory.
@@ -102,10 +109,16 @@ pub(crate) fn unmount_deleted(data_dir: &Path) {
     }
 
     for StandardPath { target, .. } in MOUNTS {
-        if fs::symlink_metadata(target).is_ok_and(|source| source.nlink() == 0) {
-            let _unless_mounted = rustix::mount::unmount(target, UnmountFlags::DETACH);
-            let _unless_used = fs::remove_dir(target);
+        // A mount point shows the inode of its source, which has no links left once it is deleted.
+        let is_source_deleted = fs::symlink_metadata(target).is_ok_and(|source| source.nlink() == 0);
+        if !is_source_deleted {
+            continue;
         }
+
+        if let Err(error) = mounts::detach(Path::new(target)) {
+            tracing::debug!(%error, "failed to remove the mount of a deleted directory, so it stays");
+        }
+        remove_dir_if_unused(target);
     }
 }
 

@@ -15,9 +15,16 @@ pub(crate) async fn serve(listener: TcpListener, target: SocketAddr, max_connect
     loop {
         tokio::select! {
             accepted = listener.accept(), if connections.len() < max_connections => match accepted {
-                Ok((client, _)) => _ = connections.spawn(relay(client, target)),
-                Err(_) => tokio::time::sleep(ACCEPT_RETRY_DELAY).await,
+                Ok((client, _)) => {
+                    connections.spawn(relay(client, target));
+                }
+                Err(error) => {
+                    // An error such as `EMFILE` persists, so an immediate retry would spin.
+                    tracing::debug!(%error, "failed to accept a connection for {target}, retrying");
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+                }
             },
+            // A failed relay closes its connection, which is how its client learns of the failure.
             Some(_) = connections.join_next() => {}
         }
     }

@@ -54,15 +54,25 @@ fn deployment(runtime: &RuntimeKind) -> Value {
             "httpGet": {"path": "/readyz", "port": "http"}, "initialDelaySeconds": 1, "periodSeconds": 1});
     }
 
-    json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": NAME}, "spec": {
-    "replicas": REPLICAS,
-    "selector": {"matchLabels": {"app": NAME}},
-    "template": {"metadata": {"labels": {"app": NAME}}, "spec": {"containers": [container]}}}})
+    json!({
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": {"name": NAME},
+        "spec": {
+            "replicas": REPLICAS,
+            "selector": {"matchLabels": {"app": NAME}},
+            "template": {"metadata": {"labels": {"app": NAME}}, "spec": {"containers": [container]}},
+        },
+    })
 }
 
 fn service() -> Value {
-    json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": NAME}, "spec": {
-        "selector": {"app": NAME}, "ports": [{"port": 80, "targetPort": "http"}]}})
+    json!({
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": {"name": NAME},
+        "spec": {"selector": {"app": NAME}, "ports": [{"port": 80, "targetPort": "http"}]},
+    })
 }
 
 /// Polls the Service until every replica has responded. Calls `on_first_response` after the first response.

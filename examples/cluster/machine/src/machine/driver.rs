@@ -53,16 +53,22 @@ impl Driver {
     pub(super) fn spawn(self) -> Result<oneshot::Receiver<Result<(), Failure>>, Failure> {
         let (sender, outcome) = oneshot::channel();
         let thread = std::thread::Builder::new().name("machine".into()).stack_size(STACK_BYTES);
-        thread.spawn(move || drop(sender.send(self.run())))?;
+        thread.spawn(move || {
+            // The send fails if the handle was dropped, which stops the machine without waiting for it.
+            let _ = sender.send(self.run());
+        })?;
         Ok(outcome)
     }
 
+    /// Runs the components again after each restart, until they stop or fail.
     fn run(mut self) -> Result<(), Failure> {
         let outcome = loop {
+            // A shutdown takes precedence over a restart, whether that would be in process or by an exec.
             match self.run_once() {
                 Ok(RunEnd::Restart) if !self.shutdown.is_cancelled() => {}
+                Ok(RunEnd::Restart | RunEnd::Stopped) => break Ok(()),
                 Err(error) if error.is::<RestartRequest>() && self.shutdown.is_cancelled() => break Ok(()),
-                outcome => break outcome.map(drop),
+                Err(error) => break Err(error),
             }
 
             // The machine has joined by now, and the token may have expired.
@@ -71,16 +77,21 @@ impl Driver {
             }
         };
 
-        let cause = outcome.as_ref().err().map(|error| reach::explained(&**error));
-        self.board.reset(vec![Reason::ProcessStopped.because(cause.as_deref().unwrap_or("it was stopped"))]);
+        let cause = match &outcome {
+            Ok(()) => "it was stopped".to_owned(),
+            Err(error) => reach::explained(&**error),
+        };
+        self.board.reset(vec![Reason::ProcessStopped.because(cause)]);
         outcome
     }
 
-    /// Fails with a [`RestartRequest`] if the restart needs a new process.
+    /// Runs the components on a new runtime. Fails with a [`RestartRequest`] if the restart needs a new process.
     fn run_once(&self) -> Result<RunEnd, Failure> {
         let _run = RunGuard::begin();
         let runtime = Builder::new_multi_thread().enable_all().build()?;
         runtime.spawn(kube_cluster_compose::keep_blocking_thread());
+
+        // The store is released after `runtime` has shut down, so that step needs a runtime of its own.
         let cleanup_runtime = Builder::new_current_thread().enable_time().build()?;
         let dir = self.config.data_dir.clone();
         let lifecycle =
@@ -126,17 +137,21 @@ impl Driver {
         }
     }
 
+    /// Shuts the run's runtime down, and decides what follows.
     fn stop_tasks(&self, runtime: Runtime, restart: Option<&RestartRequest>) -> NextStep {
+        // An exec ends all threads, so there is no need to wait for them.
         if restart.is_some_and(|restart| self.needs_exec(restart)) {
             runtime.shutdown_background();
             return NextStep::EndProcess;
         }
 
+        // `shutdown_timeout` does not tell whether it has timed out, so only its duration shows that.
         let stopping = Instant::now();
         runtime.shutdown_timeout(BLOCKED_THREAD_TIMEOUT);
         let has_blocked_threads = stopping.elapsed() >= BLOCKED_THREAD_TIMEOUT;
 
         match (self.owner, restart) {
+            // Only a new process gets rid of a blocked thread, and an embedder's process must not be replaced.
             (Owner::Program { .. }, Some(_)) if has_blocked_threads => NextStep::EndProcess,
             (_, Some(_)) => NextStep::Restart,
             (Owner::Program { .. }, None) => NextStep::EndProcess,

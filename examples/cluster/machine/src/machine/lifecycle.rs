@@ -155,20 +155,26 @@ impl Lifecycle {
         self.report_stopping();
 
         if self.shutdown.is_cancelled() {
-            if let Some(message) = &stop_message {
-                progress.say(message);
-            }
+            // Only a start that has finished leaves a message.
+            let outcome: Result<(), Failure> = match &stop_message {
+                Some(message) => {
+                    progress.say(message);
+                    Ok(())
+                }
+                None => Err(Interrupted.into()),
+            };
+
             // Ignore errors from components that the shutdown interrupts.
             drop(supervisor.stop().await);
-
-            let has_started = stop_message.is_some();
-            return if has_started { Ok(()) } else { Err(Interrupted.into()) };
+            return outcome;
         }
 
-        let has_failed = supervisor.shutdown().is_cancelled();
-        let error = match (supervisor.stop().await, ended) {
-            (Err(failure), _) if has_failed => failure.into(),
-            (_, ended) => ended.unwrap_or_else(|| "a component has stopped the cluster".into()),
+        // The owner has not asked for a shutdown, so a cancelled supervisor means that one of its tasks has failed.
+        // That failure is the cause. Otherwise the cause is in `ended`, and the tasks' errors only follow from the stop.
+        let has_task_failed = supervisor.shutdown().is_cancelled();
+        let error = match supervisor.stop().await {
+            Err(failure) if has_task_failed => failure.into(),
+            _ => ended.unwrap_or_else(|| "a component has stopped the cluster".into()),
         };
         Err(revert::after_failure(&self.data_dir, error))
     }

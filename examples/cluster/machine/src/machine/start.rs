@@ -124,6 +124,7 @@ async fn start(
     let store = match &store_spec {
         None => None,
         Some(spec) => {
+            // The static pods of an earlier start may still run, and use the same store.
             static_pods::stop(&node, &static_pods::generated_roles(&node.manifests())).await?;
             Some(open_store(spec, &node, lifecycle, progress).await?)
         }
@@ -176,6 +177,8 @@ pub(super) async fn start_control_plane(
 ) -> Result<(Arc<ResolvedMachine>, ControlPlaneHandle), Failure> {
     store_kind::save(&pending.store());
     mesh::check(&pending.requested_network())?;
+
+    // Only the machine that sets the virtual IPs checks them. The merged settings do not show which one that is.
     let requests_virtual_ips = pending.requests_virtual_ips();
     let machine = pending.resolve_settings(store.as_ref().map(|store| &*store.wrapped)).await?;
 
@@ -192,26 +195,7 @@ pub(super) async fn start_control_plane(
     let health = &lifecycle.health;
     let forwarding = &GatewayForwarding::default();
     let handle = match store {
-        Some(store) => {
-            shared_store::record(&machine.control_plane)?;
-            let is_ephemeral = store.is_ephemeral;
-            let (handle, cluster) =
-                control_plane::start(&machine.control_plane, store, supervisor, progress).await?;
-            publish_lifetime(&handle, is_ephemeral).await;
-
-            let hosting =
-                ControlPlaneHosting::InProcess { pki: &handle.pki, command: lifecycle.visible_command() };
-            node::start_and_wait(&machine.node, &handle.assembly, hosting, health, forwarding, progress)
-                .await?;
-            simulated::start(&machine.simulated_nodes, cluster, progress).await?;
-
-            if ControlPlaneMembership::read(&machine.control_plane.node.data_dir)?.is_some() {
-                machine_controllers::start(&machine.control_plane, &handle).await?;
-            } else {
-                machine_controllers::label_node(&machine.control_plane, &handle.assembly).await;
-            }
-            handle
-        }
+        Some(store) => start_in_process(&machine, store, lifecycle, forwarding, supervisor, progress).await?,
         None => {
             let handle = static_pods::start(
                 &machine.static_pods,
@@ -222,7 +206,10 @@ pub(super) async fn start_control_plane(
                 progress,
             )
             .await?;
-            publish_lifetime(&handle, false).await;
+
+            // The etcd pod keeps its store on disk.
+            let is_ephemeral = false;
+            publish_lifetime(&handle, is_ephemeral).await;
             handle
         }
     };
@@ -232,6 +219,37 @@ pub(super) async fn start_control_plane(
     }
     start_cluster_services(&machine, &handle, health, forwarding, supervisor, progress).await?;
     Ok((machine, handle))
+}
+
+/// Starts the control plane in this process, and then the machine's nodes.
+async fn start_in_process(
+    machine: &ResolvedMachine,
+    store: OpenedStore,
+    lifecycle: &Lifecycle,
+    forwarding: &GatewayForwarding,
+    supervisor: &TaskSupervisor,
+    progress: &mut Progress,
+) -> Result<ControlPlaneHandle, Failure> {
+    let spec = &machine.control_plane;
+    shared_store::record(spec)?;
+
+    let is_ephemeral = store.is_ephemeral;
+    let (handle, cluster) = control_plane::start(spec, store, supervisor, progress).await?;
+    publish_lifetime(&handle, is_ephemeral).await;
+
+    let hosting = ControlPlaneHosting::InProcess { pki: &handle.pki, command: lifecycle.visible_command() };
+    node::start_and_wait(&machine.node, &handle.assembly, hosting, &lifecycle.health, forwarding, progress)
+        .await?;
+    simulated::start(&machine.simulated_nodes, cluster, progress).await?;
+
+    // A single control plane node already runs the machine's controllers in its controller manager, so only the
+    // label is left. An HA member runs them separately, under their own Lease.
+    if ControlPlaneMembership::read(&spec.node.data_dir)?.is_some() {
+        machine_controllers::start(spec, &handle).await?;
+    } else {
+        machine_controllers::label_node(spec, &handle.assembly).await;
+    }
+    Ok(handle)
 }
 
 /// Asks the LAN about a new cluster's virtual IPs. A later change is checked by its rollout.

@@ -222,19 +222,25 @@ pub(crate) fn committed(
     accepted: &DeclaredSettings,
 ) -> (PublishedSettings, Vec<SettingChangeNotice>) {
     let (desired, mut notes) = desired(spec, Some(stored.clone()));
-    let mut kept = stored.settings().changes_from(&desired.settings());
-    kept.retain(|name, _| !accepted.contains_key(name));
 
+    // The comparison runs from the desired to the stored settings, so it yields the stored values.
+    let mut held_back = stored.settings().changes_from(&desired.settings());
+    held_back.retain(|name, _| !accepted.contains_key(name));
+
+    // For those settings, the machine's entry goes back to what it declared before. If it had the new value, the next
+    // merge would take the flag for unchanged.
     let earlier = declared_earlier(spec, &stored);
     let mut owners = desired.owners.clone();
     let own = owners.entry(spec.node.name.clone()).or_default();
-    own.retain(|name, _| !kept.contains_key(name));
-    own.extend(earlier.into_iter().filter(|(name, _)| kept.contains_key(name)));
+    own.retain(|name, _| !held_back.contains_key(name));
+    own.extend(earlier.into_iter().filter(|(name, _)| held_back.contains_key(name)));
 
+    // The CIDRs are not rolled out, so they are never held back.
     let mut spec = spec.clone();
     spec.node.ranges = desired.ranges();
-    notes.retain(|note| !kept.contains_key(note.setting()));
-    (PublishedSettings::new(&spec, desired.settings().with_values(&kept), owners), notes)
+
+    notes.retain(|note| !held_back.contains_key(note.setting()));
+    (PublishedSettings::new(&spec, desired.settings().with_values(&held_back), owners), notes)
 }
 
 /// Returns the settings that the cluster has recorded as this machine's.

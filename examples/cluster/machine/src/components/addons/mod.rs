@@ -20,6 +20,7 @@ use kube::Client;
 use kube_cluster_compose::{Failure, TaskSupervisor};
 use kube_cluster_programs::{host, json_file, reach};
 use kube_ctrl_informer::next_poll;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::{Instant, sleep_until};
 
@@ -36,8 +37,29 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(4);
 /// How long all files must be unchanged before objects are pruned. A script may append to a file in steps.
 const PRUNE_DELAY: Duration = Duration::from_secs(10);
 
-/// The applied objects by UID, each with the name of its manifest file.
-type AddonInventory = BTreeMap<String, (String, AppliedObject)>;
+/// The applied objects by UID.
+type AddonInventory = BTreeMap<String, InventoryEntry>;
+
+/// An applied object and its manifest. The inventory file stores it as a pair.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(from = "(String, AppliedObject)", into = "(String, AppliedObject)")]
+struct InventoryEntry {
+    /// The manifest's path, relative to the addons directory.
+    file: String,
+    object: AppliedObject,
+}
+
+impl From<(String, AppliedObject)> for InventoryEntry {
+    fn from((file, object): (String, AppliedObject)) -> Self {
+        Self { file, object }
+    }
+}
+
+impl From<InventoryEntry> for (String, AppliedObject) {
+    fn from(entry: InventoryEntry) -> Self {
+        (entry.file, entry.object)
+    }
+}
 
 /// Starts the addon manager in the background.
 pub(crate) fn start(
@@ -157,27 +179,28 @@ impl AddonManager {
 
         // An undecided object is never pruned. It stays in the inventory until the user decides.
         let mut obsolete = AddonInventory::new();
-        for (uid, (file, applied)) in self.applied.clone() {
+        for (uid, entry) in self.applied.clone() {
             if current.contains_key(&uid) {
                 continue;
             }
-            if !applied.is_undecided {
-                obsolete.insert(uid, (file, applied));
-            } else if !applier.is_decided(&uid, &applied).await {
-                current.insert(uid, (file, applied));
+            if !entry.object.is_undecided {
+                obsolete.insert(uid, entry);
+            } else if !applier.is_decided(&uid, &entry.object).await {
+                current.insert(uid, entry);
             }
         }
 
         // Prunes only if there were no errors, because an object may have moved to a file that failed.
         if !obsolete.is_empty() && problems.is_empty() {
-            let would_delete = obsolete.values().any(|(_, applied)| applied.directory == listing.identity);
+            // Objects from another directory are only forgotten, which need not wait for the files to settle.
+            let would_delete = obsolete.values().any(|entry| entry.object.directory == listing.identity);
             if !would_delete || self.is_settled(listing, problems).await {
                 prune(&mut applier, &mut obsolete, problems).await;
             }
         }
 
         // Objects that are not pruned yet stay in the inventory, so that the next sync tries again.
-        let is_pruned = obsolete.values().all(|(_, applied)| applied.is_undecided);
+        let is_pruned = obsolete.values().all(|entry| entry.object.is_undecided);
         current.append(&mut obsolete);
 
         if current != self.applied {
@@ -212,10 +235,10 @@ impl AddonManager {
                 match applier.apply(&object).await {
                     Ok((uid, mut applied)) => {
                         // Only the first apply can tell whether the object existed before.
-                        if let Some((_, earlier)) = current.get(&uid).or(self.applied.get(&uid)) {
-                            applied.origin = earlier.origin;
+                        if let Some(earlier) = current.get(&uid).or(self.applied.get(&uid)) {
+                            applied.origin = earlier.object.origin;
                         }
-                        current.insert(uid, (file.clone(), applied));
+                        current.insert(uid, InventoryEntry { file: file.clone(), object: applied });
                     }
                     Err(error) => {
                         let name = directory::describe(&object);
@@ -232,8 +255,10 @@ impl AddonManager {
     fn undecided(&self) -> Vec<String> {
         self.applied
             .values()
-            .filter(|(_, applied)| applied.is_undecided)
-            .map(|(file, applied)| format!("{applied} is gone from {file}, which may not have created it"))
+            .filter(|entry| entry.object.is_undecided)
+            .map(|entry| {
+                format!("{} is gone from {}, which may not have created it", entry.object, entry.file)
+            })
             .collect()
     }
 
@@ -243,7 +268,7 @@ impl AddonManager {
         }
 
         // A generator may have failed after printing its header.
-        let had_objects = self.applied.values().any(|(source, _)| source == file);
+        let had_objects = self.applied.values().any(|entry| entry.file == file);
         if had_objects {
             return Err("the file has no document left: delete it to prune its objects".into());
         }
@@ -289,16 +314,16 @@ async fn prune(
         }
     };
 
-    for (uid, (file, applied)) in std::mem::take(obsolete) {
-        let outcome = applier.prune(&uid, &file, &applied, &dependents).await;
+    for (uid, InventoryEntry { file, object }) in std::mem::take(obsolete) {
+        let outcome = applier.prune(&uid, &file, &object, &dependents).await;
         match outcome {
             Ok(Pruning::Finished) => {}
             Ok(Pruning::Undecided) => {
-                obsolete.insert(uid, (file, applied.into_undecided()));
+                obsolete.insert(uid, InventoryEntry { file, object: object.into_undecided() });
             }
             Err(error) => {
                 problems.insert(format!("{file}: {error}"));
-                obsolete.insert(uid, (file, applied));
+                obsolete.insert(uid, InventoryEntry { file, object });
             }
         }
     }

@@ -69,7 +69,7 @@ impl HealthBoard {
             // A failure is reported only after it has lasted for a while.
             let condition = match reported.get(&reason) {
                 Some(condition) => condition.clone(),
-                None => reason.because(format!("its {} does not answer yet", reason.row().part)),
+                None => reason.because(format!("its {} does not answer yet", reason.row().part.name())),
             };
             conditions.push(condition);
         }

@@ -49,7 +49,7 @@ impl Reason {
     pub(crate) fn because(self, cause: impl AsRef<str>) -> Condition {
         let row = self.row();
         Condition {
-            part: row.part.to_owned(),
+            part: row.part.name().to_owned(),
             severity: row.severity,
             reason: row.name.to_owned(),
             cause: printable(cause.as_ref()),

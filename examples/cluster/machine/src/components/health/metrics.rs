@@ -58,7 +58,7 @@ impl HealthMetrics {
         for reason in Reason::ALL.iter().filter(|reason| reason.is_monitored()) {
             let row = reason.row();
             let holds = health.conditions.iter().any(|condition| condition.is(*reason));
-            let labels = [("part", row.part), ("reason", row.name), ("severity", row.severity.name())];
+            let labels = [("part", row.part.name()), ("reason", row.name), ("severity", row.severity.name())];
             ConstGauge::new(i64::from(holds)).encode(family.encode_family(&labels)?)?;
         }
         Ok(())

@@ -160,6 +160,7 @@ pub(crate) async fn stop(node: &LocalNode, components: &[&str]) -> Result<bool, 
     let dir = node.manifests();
     let mut roles = Vec::new();
 
+    // The components are listed in dependency order, so each one stops before those that it depends on.
     for role in components.iter().rev() {
         let path = dir.join(format!("{role}.yaml"));
         if path.exists() {
@@ -167,29 +168,35 @@ pub(crate) async fn stop(node: &LocalNode, components: &[&str]) -> Result<bool, 
             roles.push(role);
         }
     }
-
-    if roles.is_empty() || !host::is_root() {
-        return Ok(!roles.is_empty());
+    if roles.is_empty() {
+        return Ok(false);
     }
 
-    let runtime: Box<dyn Runtime> = match LastRuntime::read(&node.data_dir) {
-        Some(LastRuntime::Known(config::RuntimeChoice::Cri(socket))) => {
-            Box::new(CriRuntime::connect(&socket).await?)
+    // Only root can open the runtimes in which static pods run.
+    if host::is_root() {
+        let runtime = open_last_runtime(node).await?;
+        for role in roles {
+            stop_pod(&*runtime, role, &node.name).await?;
         }
-        _ => Box::new(
-            open_embedded(&node.data_dir, last_pod_network(&node.data_dir, &[node.ranges.pods])?).await?,
-        ),
-    };
-
-    for role in roles {
-        stop_pod(&*runtime, role, &node.name).await?;
     }
     Ok(true)
+}
+
+/// Opens the runtime of the last start, which has the pods even if this start uses another one.
+async fn open_last_runtime(node: &LocalNode) -> Result<Box<dyn Runtime>, Failure> {
+    let last = LastRuntime::read(&node.data_dir);
+    if let Some(LastRuntime::Known(config::RuntimeChoice::Cri(socket))) = last {
+        return Ok(Box::new(CriRuntime::connect(&socket).await?));
+    }
+
+    let network = last_pod_network(&node.data_dir, &[node.ranges.pods])?;
+    Ok(Box::new(open_embedded(&node.data_dir, network).await?))
 }
 
 /// Stops and removes this component's pod in `kube-system`, if there is one, even if the node had a different name.
 async fn stop_pod(runtime: &dyn Runtime, role: &str, node: &str) -> Result<(), Failure> {
     for sandbox in runtime.sandboxes(&SandboxFilter::default()).await? {
+        // A static pod's name ends in that of its node. Under another node name, the annotation shows that it is ours.
         let is_component_pod = sandbox.pod.name == format!("{role}-{node}")
             || (sandbox.pod.name.starts_with(role) && sandbox.annotations.contains_key(PROGRAM));
         if sandbox.pod.namespace != "kube-system" || !is_component_pod {

@@ -112,18 +112,20 @@ async fn start_at_address(
 /// Writes the manifests and starts the node. Returns once the API server is up and the node has registered.
 async fn start_node(
     spec: &StaticPodsSpec,
-    ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
+    control_plane: &ControlPlaneHandle,
     node_spec: &NodeSpec,
     health: &HealthBoard,
     forwarding: &GatewayForwarding,
     progress: &mut Progress,
 ) -> Result<RunningNode, Failure> {
+    let ControlPlaneHandle { assembly, pki } = control_plane;
     let opened = node::open_runtime(&node_spec.runtime, assembly.supervisor(), progress).await?;
     let runtime = opened.runtime.clone();
     let host = spec.node.name.clone();
     let membership = ControlPlaneMembership::read(&spec.node.data_dir)?;
     let program = build_id(&*runtime).await?;
 
+    // Both the node and this start wait for the API server. Sharing the future grants the roles only once.
     let api_ready = until_api_is_ready(assembly.clone(), spec.control_plane.has_rbac).boxed().shared();
 
     let started = async {
@@ -201,9 +203,14 @@ async fn join_etcd_cluster(
 ) -> Result<(), Failure> {
     let members = EtcdMembershipClient::new(&spec.node.data_dir, membership)?;
     let dir = spec.node.manifests();
-    if !dir.join("etcd.yaml").exists() && !store::exists(&spec.node.data_dir) {
+
+    // The manifest and the store appear only after the member is added, so either shows an interrupted join that got
+    // that far. Adding a member that has already started would fail.
+    let is_added = dir.join("etcd.yaml").exists() || store::exists(&spec.node.data_dir);
+    if !is_added {
         members.add().await?;
     }
+
     manifest_dir::write(&dir, plan, &["etcd"])?;
     members.promote().await?;
 

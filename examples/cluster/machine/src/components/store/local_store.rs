@@ -75,8 +75,11 @@ async fn compact(dir: &Path, revision: &Value) -> Result<(), Failure> {
 
 /// Erases all overwritten and deleted values from this machine's store files.
 pub(crate) async fn erase_history(dir: &Path) -> Result<(), Failure> {
+    /// A zero byte in base64. Only the revision of the response matters, so the key need not exist.
+    const ANY_KEY: &str = "AA==";
+
     // Use a read rather than a status request, because a read makes the member catch up first.
-    let read = call(dir, "kv/range", json!({"key": "AA==", "count_only": true})).await?;
+    let read = call(dir, "kv/range", json!({"key": ANY_KEY, "count_only": true})).await?;
     compact(dir, &read["header"]["revision"]).await?;
 
     // Defragment twice, because the first request may only finish a defragmentation that began before the

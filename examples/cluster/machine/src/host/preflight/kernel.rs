@@ -52,19 +52,26 @@ fn check_version(release: &str) -> Option<PreflightCheckResult> {
 /// Returns a test for whether the running kernel has a module, built in or loadable.
 fn module_lookup(release: &str) -> impl Fn(&str) -> bool + use<> {
     let dir = Path::new("/lib/modules").join(release);
-    let lists =
-        ["modules.builtin", "modules.dep"].map(|list| fs::read_to_string(dir.join(list)).unwrap_or_default());
+
+    // A host may lack any of these files, and a module counts as available if one of them names it.
+    let built_in = fs::read_to_string(dir.join("modules.builtin")).unwrap_or_default();
+    let loadable = fs::read_to_string(dir.join("modules.dep")).unwrap_or_default();
     let config = fs::read_to_string(format!("/boot/config-{release}")).unwrap_or_default();
 
     // Skip the check if no module is loaded, since a monolithic kernel has no module list. A kernel whose
     // module files an upgrade removed still lists its loaded modules in `/proc/modules`.
     let has_loaded = fs::read_to_string("/proc/modules").is_ok_and(|loaded| !loaded.is_empty());
     move |module| {
+        if !has_loaded {
+            return true;
+        }
+
         let option = if module == "overlay" { "OVERLAY_FS".to_owned() } else { module.to_uppercase() };
-        !has_loaded
-            || config.contains(&format!("CONFIG_{option}=y"))
+        let file = format!("/{module}.ko");
+        config.contains(&format!("CONFIG_{option}=y"))
             || Path::new("/sys/module").join(module).exists()
-            || lists.iter().any(|list| list.contains(&format!("/{module}.ko")))
+            || built_in.contains(&file)
+            || loadable.contains(&file)
     }
 }
 

@@ -2,6 +2,14 @@
 //!
 //! It takes each step after a line on stdin, and reports it with a line on stdout: empty, or the error. It exits
 //! if stdin is closed before the last step.
+//!
+//! | step | the parent's preparation | the holder's action |
+//! |---|---|---|
+//! | 0 | starts the process, and sends no line | starts a session |
+//! | 1 | moves the holder into a delegated cgroup | creates the user namespace |
+//! | 2 | writes the ID maps, and sends the cgroup's path | creates the other namespaces, and mounts the cgroup |
+//! | 3 | none | checks that pods can run |
+//! | 4 | records the holder | sleeps, without a report |
 
 use std::io::{self, Write};
 use std::path::Path;

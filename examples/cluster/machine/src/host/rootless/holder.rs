@@ -59,6 +59,15 @@ pub(super) fn record(data_dir: &Path) -> PathBuf {
     state_dir(data_dir).join("holder.json")
 }
 
+/// The steps for which a holder waits, in their order.
+#[derive(Clone, Copy)]
+enum Step {
+    CreateUserNamespace,
+    CreateOtherNamespaces,
+    CheckHost,
+    Keep,
+}
+
 /// A holder during the exchange that [`super::hold`] describes. Dropping it ends the process.
 pub(crate) struct StartingHolder {
     child: Child,
@@ -91,7 +100,7 @@ impl StartingHolder {
         let process = Process::find(starting.child.id()).ok_or(EXITED)?;
         starting.cgroup = cgroup::delegate(&process, has_scope);
         starting.create_namespaces(&process).map_err(limitation::namespaces_denied)?;
-        starting.step("")?;
+        starting.step(Step::CheckHost)?;
 
         let user_namespace = members::user_namespace(&process.proc_dir()).ok_or(EXITED)?;
         Ok((Holder { process, user_namespace, cgroup: starting.cgroup.clone() }, starting))
@@ -99,7 +108,7 @@ impl StartingHolder {
 
     /// Takes the last step, after which the process outlives this one.
     pub(crate) fn keep(mut self) -> Result<(), Failure> {
-        self.send("")?;
+        self.send(Step::Keep)?;
         self.is_kept = true;
         Ok(())
     }
@@ -108,27 +117,36 @@ impl StartingHolder {
         close_inherited_files(&mut command).arg(role).arg(dir).current_dir("/");
         let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
         let mut starting = Self { child, cgroup: None, is_kept: false };
-        starting.receive().map(|()| starting)
+        starting.receive()?;
+        Ok(starting)
     }
 
     fn create_namespaces(&mut self, process: &Process) -> Result<(), Failure> {
-        self.step("")?;
+        self.step(Step::CreateUserNamespace)?;
         if !host::is_root() {
             id_map::write(process)?;
         }
-
-        let cgroup = self.cgroup.clone().unwrap_or_default();
-        self.step(&cgroup)
+        self.step(Step::CreateOtherNamespaces)
     }
 
-    fn step(&mut self, argument: &str) -> Result<(), Failure> {
-        self.send(argument).and_then(|()| self.receive())
+    /// Lets the holder take its next step, and waits for the outcome.
+    fn step(&mut self, step: Step) -> Result<(), Failure> {
+        self.send(step)?;
+        self.receive()
     }
 
-    fn send(&mut self, line: &str) -> Result<(), Failure> {
-        Ok(writeln!(self.child.stdin.as_mut().ok_or("no pipe to the holder")?, "{line}")?)
+    fn send(&mut self, step: Step) -> Result<(), Failure> {
+        // The holder takes the steps in a fixed order, so a line holds only the step's argument.
+        let argument = match step {
+            Step::CreateOtherNamespaces => self.cgroup.as_deref().unwrap_or_default(),
+            Step::CreateUserNamespace | Step::CheckHost | Step::Keep => "",
+        };
+
+        let input = self.child.stdin.as_mut().ok_or("no pipe to the holder")?;
+        Ok(writeln!(input, "{argument}")?)
     }
 
+    /// Reads the report of a step, which is an empty line or the error.
     fn receive(&mut self) -> Result<(), Failure> {
         let output = self.child.stdout.as_mut().ok_or("no pipe from the holder")?;
         let mut line = String::new();

@@ -19,6 +19,7 @@ use tokio::time::{sleep, sleep_until, timeout};
 
 use crate::components::dns;
 use crate::resolve::specs::ProxySpec;
+use crate::state::membership;
 
 type Ports = BTreeSet<(Protocol, u16)>;
 
@@ -27,9 +28,13 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 const REMEMBERED_SCANS: usize = 6;
 const RESYNC_PERIOD: Duration = Duration::from_secs(60);
 const MAX_PUBLISHED_PORTS: usize = 2000;
-/// The ports of etcd and of the tunnels, which may be needed while nothing listens on them.
-const RESERVED_TCP: [u16; 3] = [2379, 2380, dns::PORT];
-const RESERVED_UDP: [u16; 4] = [8472, 51871, 51872, dns::PORT];
+
+const VXLAN_PORT: u16 = 8472;
+const WIREGUARD_IPV4_PORT: u16 = 51871;
+const WIREGUARD_IPV6_PORT: u16 = 51872;
+/// The ports of etcd, the tunnels and cluster DNS, which may be needed while nothing listens on them.
+const RESERVED_TCP: [u16; 3] = [membership::CLIENT_PORT, membership::PEER_PORT, dns::PORT];
+const RESERVED_UDP: [u16; 4] = [VXLAN_PORT, WIREGUARD_IPV4_PORT, WIREGUARD_IPV6_PORT, dns::PORT];
 
 /// Follows the host's ports, and publishes them in the Node's annotation.
 pub(super) fn watch(
