@@ -161,7 +161,7 @@ impl ResolvedSettings {
             } else {
                 read.cluster_dns.clone()
             },
-            // The settings can only turn the log query off. Its directory stays the node's.
+            // The settings can only turn the `/logs/` handler off. Its directory stays the node's.
             system_log_dir: read.system_log_dir.clone().and(previous.system_log_dir),
             node_name: previous.node_name,
             node_ips: previous.node_ips,
