@@ -56,11 +56,8 @@ impl FlowControlConfigController {
 
 /// Performs the pending writes concurrently and logs failures. Returns whether all succeeded.
 async fn write_all(registry: &Registry, due: &[PendingFlowWrite]) -> bool {
-    stream::iter(due)
-        .map(async |pending: &PendingFlowWrite| write_or_log(registry, pending).await)
-        .buffer_unordered(MAX_CONCURRENT_WRITES)
-        .all(async |is_done| is_done)
-        .await
+    let writes: Vec<_> = due.iter().map(|pending| write_or_log(registry, pending)).collect();
+    stream::iter(writes).buffer_unordered(MAX_CONCURRENT_WRITES).all(async |is_done| is_done).await
 }
 
 /// Performs one write, and returns `false` if it must be retried.
