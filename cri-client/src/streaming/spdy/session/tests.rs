@@ -88,7 +88,9 @@ fn raw_connection() -> (Session, DuplexStream) {
 async fn send_frames(connection: &mut DuplexStream, frames: &[Frame]) {
     let mut encoder = FrameEncoder::new();
     let mut bytes = BytesMut::new();
-    frames.iter().for_each(|frame| encoder.encode(frame, &mut bytes));
+    for frame in frames {
+        encoder.encode(frame, &mut bytes);
+    }
     connection.write_all(&bytes).await.unwrap();
 }
 
