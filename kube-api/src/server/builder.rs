@@ -28,7 +28,7 @@ use super::ApiServer;
 use super::components::InProcessComponentChecks;
 use super::identity::IdentitySettings;
 use super::level::EmulatedVersionSettings;
-use crate::catalog::aggregated::InProcessService;
+use crate::catalog::aggregated::{InProcessService, ProxyClientCertificate};
 use crate::extension::aggregate::ClusterAuthenticationInfo;
 use crate::extension::peer::PeerProxyConfig;
 use crate::net::node::NodeConnector;
@@ -80,7 +80,7 @@ pub struct Builder {
     nodes: Option<Arc<dyn NodeConnector>>,
     apis: Vec<InProcessApi>,
     /// The client certificate for aggregated API servers and peers: a fixed one, or files that may be rotated.
-    proxy_client: (Option<Identity>, Option<Arc<crate::serve::IdentityFiles>>),
+    proxy_client: Option<ProxyClientCertificate>,
     /// The headers in which front proxies name the user.
     headers: RequestHeaders,
     /// The CAs and front proxies that aggregated API servers are told to trust.
@@ -116,7 +116,7 @@ impl Builder {
             admission: AdmissionChainBuilder::default(),
             nodes: None,
             apis: Vec::new(),
-            proxy_client: (None, None),
+            proxy_client: None,
             headers: RequestHeaders::default(),
             trust: ClusterAuthenticationInfo::default(),
             audit: None,
@@ -252,7 +252,7 @@ impl Builder {
     /// permissions.
     #[must_use]
     pub fn proxy_client(mut self, identity: Identity) -> Self {
-        self.proxy_client = (Some(identity), None);
+        self.proxy_client = Some(ProxyClientCertificate::Fixed(identity));
         self
     }
 

@@ -1,3 +1,5 @@
+//! The aggregated APIs of a catalog: which requests they serve, and their order in discovery.
+
 use std::cmp::Reverse;
 use std::sync::Arc;
 
@@ -30,7 +32,7 @@ impl AggregatedApi {
         let backend = ApiBackend::InProcess(service);
         let documents = AggregatedApiDocuments::fetch(&backend, &group, &version).await;
         let documents = documents.unwrap_or_else(|error| {
-            tracing::warn!(group, version, %error, "aggregated API discovery failed");
+            tracing::warn!(group, version, %error, "aggregated API discovery failed, listing it as stale");
             AggregatedApiDocuments::default()
         });
         Self {
@@ -131,13 +133,13 @@ impl AggregatedApis {
         for api in &self.0 {
             if let Some(existing) = groups.iter_mut().find(|existing| existing.group == api.group) {
                 if !existing.versions.contains(&api.version) {
-                    let rank = |version: &String| {
+                    insert_by_rank(&mut existing.versions, api.version.clone(), |version| {
                         (Reverse(self.priority(&api.group, version).version), version_priority(version))
-                    };
-                    insert_by_rank(&mut existing.versions, api.version.clone(), rank);
+                    });
                 }
                 continue;
             }
+
             let group = GroupVersion { group: api.group.clone(), versions: vec![api.version.clone()] };
             insert_by_rank(&mut groups, group, |group| {
                 (Reverse(self.group_priority(group)), group.group.clone())
@@ -147,8 +149,10 @@ impl AggregatedApis {
     }
 
     fn priority(&self, group: &str, version: &str) -> DiscoveryPriority {
-        let local_priority = || priority::builtin(group, version).unwrap_or(priority::CRD_DEFAULT);
-        self.find(group, version).map_or_else(local_priority, |api| api.priority)
+        match self.find(group, version) {
+            Some(api) => api.priority,
+            None => priority::builtin(group, version).unwrap_or(priority::CRD_DEFAULT),
+        }
     }
 
     fn group_priority(&self, group: &GroupVersion) -> u32 {

@@ -17,6 +17,7 @@ use tower::util::BoxCloneSyncService;
 
 use super::identity;
 use super::remote::RemoteBackend;
+use crate::net::node::NodeError;
 
 /// An HTTP service that runs in the API server's process.
 pub(crate) type InProcessService = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
@@ -35,9 +36,24 @@ pub(crate) enum ApiBackend {
     Remote(Arc<RemoteBackend>),
 }
 
-/// Returns the user that the aggregator makes its own requests as.
-fn aggregator_user() -> User {
-    User::new("system:kube-aggregator", ["system:masters"])
+/// A document could not be fetched. The message appears in the `Available` condition of an `APIService`.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FetchError {
+    #[error("context deadline exceeded")]
+    Timeout,
+    #[error(transparent)]
+    InvalidRequest(#[from] http::Error),
+    #[error(transparent)]
+    InvalidIdentity(Box<kube_api_schema::error::Error>),
+    #[error(transparent)]
+    Proxy(#[from] NodeError),
+    /// The response body broke off or is too large.
+    #[error(transparent)]
+    Body(Box<dyn std::error::Error + Send + Sync>),
+    #[error("bad status from {path}: {}", .status.as_u16())]
+    Status { path: String, status: StatusCode },
+    #[error("{path}: {error}")]
+    Json { path: String, error: serde_json::Error },
 }
 
 impl ApiBackend {
@@ -48,59 +64,65 @@ impl ApiBackend {
     }
 
     /// Fetches a document that every healthy backend serves, and retries in parallel if a remote backend fails.
-    pub(crate) async fn fetch_required_document(&self, path: &str) -> Result<Value, String> {
-        match self.fetch_document(path).await {
-            Err(_) if matches!(self, Self::Remote(_)) => {
-                let retries = (0..PARALLEL_RETRIES).map(|_| Box::pin(self.fetch_document(path)));
-                select_ok(retries).await.map(|(document, _)| document)
-            }
-            result => result,
+    pub(crate) async fn fetch_required_document(&self, path: &str) -> Result<Value, FetchError> {
+        let first_attempt = self.fetch_document(path).await;
+        if first_attempt.is_ok() || matches!(self, Self::InProcess(_)) {
+            return first_attempt;
         }
+
+        let retries = (0..PARALLEL_RETRIES).map(|_| Box::pin(self.fetch_document(path)));
+        let (document, _unfinished) = select_ok(retries).await?;
+        Ok(document)
     }
 
     /// Fetches a JSON discovery or OpenAPI document from the backend.
-    pub(crate) async fn fetch_document(&self, path: &str) -> Result<Value, String> {
+    pub(crate) async fn fetch_document(&self, path: &str) -> Result<Value, FetchError> {
         self.fetch_document_as(path, "application/json").await
     }
 
     /// Fetches a document in the JSON media type `accept`.
-    pub(crate) async fn fetch_document_as(&self, path: &str, accept: &str) -> Result<Value, String> {
+    pub(crate) async fn fetch_document_as(&self, path: &str, accept: &str) -> Result<Value, FetchError> {
         let result = tokio::time::timeout(FETCH_TIMEOUT, self.fetch_body(path, accept)).await;
-        let (status, body) = result.map_err(|_| "context deadline exceeded".to_owned())??;
+        let (status, body) = result.map_err(|_elapsed| FetchError::Timeout)??;
         if !status.is_success() {
-            return Err(format!("bad status from {path}: {}", status.as_u16()));
+            return Err(FetchError::Status { path: path.to_owned(), status });
         }
-        serde_json::from_slice(&body).map_err(|error| format!("{path}: {error}"))
+        serde_json::from_slice(&body).map_err(|error| FetchError::Json { path: path.to_owned(), error })
     }
 
-    async fn fetch_body(&self, path: &str, accept: &str) -> Result<(StatusCode, Bytes), String> {
+    async fn fetch_body(&self, path: &str, accept: &str) -> Result<(StatusCode, Bytes), FetchError> {
         let request = Request::get(path).header(ACCEPT, accept);
+        let user = aggregator_user();
         match self {
             Self::InProcess(service) => {
-                let user = aggregator_user();
                 let request =
-                    request.extension(InProcessUser(user.clone())).extension(user).body(Body::empty());
-                let request = request.map_err(|error| error.to_string())?;
+                    request.extension(InProcessUser(user.clone())).extension(user).body(Body::empty())?;
                 let Ok(response) = service.clone().oneshot(request).await;
                 collect_body(response).await
             }
             Self::Remote(remote) => {
                 let empty_body = Empty::new().map_err(|never| match never {}).boxed_unsync();
-                let request = request.body(empty_body).map_err(|error| error.to_string())?;
-                let identity = identity::headers(&aggregator_user()).map_err(|error| error.to_string())?;
-                collect_body(remote.proxy(identity, None, request).await.map_err(|error| error.to_string())?)
-                    .await
+                let request = request.body(empty_body)?;
+                let identity =
+                    identity::headers(&user).map_err(|error| FetchError::InvalidIdentity(Box::new(error)))?;
+                let response = remote.proxy(identity, None, request).await?;
+                collect_body(response).await
             }
         }
     }
 }
 
-async fn collect_body<B>(response: Response<B>) -> Result<(StatusCode, Bytes), String>
+/// Returns the user that the aggregator makes its own requests as.
+fn aggregator_user() -> User {
+    User::new("system:kube-aggregator", ["system:masters"])
+}
+
+async fn collect_body<B>(response: Response<B>) -> Result<(StatusCode, Bytes), FetchError>
 where
     B: http_body::Body<Data = Bytes>,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
     let status = response.status();
     let body = Limited::new(response.into_body(), MAX_DOCUMENT_BYTES).collect().await;
-    Ok((status, body.map_err(|error| error.to_string())?.to_bytes()))
+    Ok((status, body.map_err(FetchError::Body)?.to_bytes()))
 }

@@ -1,9 +1,9 @@
 //! The discovery and OpenAPI data of one aggregated API, to be merged into this server's documents.
 
-use kube_api_schema::object::text;
+use kube_api_schema::object::{list, text};
 use serde_json::{Value, json};
 
-use super::backend::ApiBackend;
+use super::backend::{ApiBackend, FetchError};
 use super::openapi;
 
 /// The discovery and OpenAPI data fetched from an aggregated API. Empty by default.
@@ -18,18 +18,18 @@ pub(crate) struct AggregatedApiDocuments {
 }
 
 impl AggregatedApiDocuments {
-    pub(crate) async fn fetch(backend: &ApiBackend, group: &str, version: &str) -> Result<Self, String> {
+    /// Fetches the documents of one group version. Fails only if its discovery document is unavailable.
+    pub(crate) async fn fetch(backend: &ApiBackend, group: &str, version: &str) -> Result<Self, FetchError> {
         let api_path = format!("apis/{group}/{version}");
-        let list = backend.fetch_required_document(&format!("/{api_path}")).await?;
+        let resource_list = backend.fetch_required_document(&format!("/{api_path}")).await?;
+
         // OpenAPI is optional: not every extension API server publishes it.
         let (openapi, index) =
             tokio::join!(backend.fetch_document("/openapi/v2"), backend.fetch_document("/openapi/v3"));
         Ok(Self {
-            resources: Some(to_aggregated_resources(&list, group, version)),
+            resources: Some(to_aggregated_resources(&resource_list, group, version)),
             openapi: openapi.ok().map(|document| openapi::extract_api(document, &api_path)),
-            openapi_v3: index
-                .ok()
-                .and_then(|mut index| index.get_mut("paths")?.get_mut(&api_path).map(Value::take)),
+            openapi_v3: index.ok().and_then(|index| index["paths"].get(&api_path).cloned()),
         })
     }
 
@@ -44,49 +44,66 @@ impl AggregatedApiDocuments {
 
 /// Converts an `APIResourceList` to the aggregated discovery format. A subresource may be listed without its
 /// parent resource.
-fn to_aggregated_resources(list: &Value, group: &str, version: &str) -> Vec<Value> {
-    let listed = || list["resources"].as_array().into_iter().flatten();
-    let kind = |entry: &Value| {
-        let or = |key: &str, other: &str| match text(entry, key) {
-            "" => other.to_owned(),
-            given => given.to_owned(),
-        };
-        json!({"group": or("/group", group), "version": or("/version", version), "kind": entry["kind"]})
-    };
-    let scope = |entry: &Value| if entry["namespaced"] == true { "Namespaced" } else { "Cluster" };
-    let mut converted: Vec<Value> = Vec::new();
-    for entry in listed().filter(|entry| !text(entry, "/name").contains('/')) {
-        let mut resource = json!({
-            "resource": entry["name"], "responseKind": kind(entry), "scope": scope(entry), "singularResource": entry["singularName"],
+fn to_aggregated_resources(resource_list: &Value, group: &str, version: &str) -> Vec<Value> {
+    let entries = list(resource_list, "/resources");
+
+    // Resources are converted first, because a subresource may be listed before its parent.
+    let mut resources: Vec<Value> = entries
+        .iter()
+        .filter(|entry| !text(entry, "/name").contains('/'))
+        .map(|entry| to_aggregated_resource(entry, group, version))
+        .collect();
+
+    for entry in entries {
+        let Some((parent_name, name)) = text(entry, "/name").split_once('/') else { continue };
+        let subresource = json!({
+            "subresource": name,
+            "responseKind": response_kind(entry, group, version),
             "verbs": entry["verbs"],
         });
-        for key in ["shortNames", "categories"] {
-            entry.get(key).into_iter().for_each(|names| resource[key] = names.clone());
-        }
-        converted.push(resource);
-    }
-    for entry in listed() {
-        let Some((parent, subresource)) = text(entry, "/name").split_once('/') else { continue };
-        let subresource =
-            json!({"subresource": subresource, "responseKind": kind(entry), "verbs": entry["verbs"]});
-        let at = converted.iter().position(|existing| existing["resource"] == parent).unwrap_or_else(|| {
-            converted
-                .push(json!({"resource": parent, "responseKind": {}, "scope": scope(entry), "verbs": []}));
-            converted.len() - 1
-        });
-        match converted
-            .get_mut(at)
-            .and_then(|existing| existing.get_mut("subresources"))
-            .and_then(Value::as_array_mut)
-        {
-            Some(subresources) => subresources.push(subresource),
-            None => converted
-                .get_mut(at)
-                .into_iter()
-                .for_each(|existing| existing["subresources"] = json!([subresource])),
+
+        let parent = match resources.iter().position(|resource| resource["resource"] == parent_name) {
+            Some(index) => &mut resources[index],
+            None => resources.push_mut(json!({
+                "resource": parent_name,
+                "responseKind": {},
+                "scope": scope(entry),
+                "verbs": [],
+            })),
+        };
+        match &mut parent["subresources"] {
+            Value::Array(subresources) => subresources.push(subresource),
+            absent => *absent = json!([subresource]),
         }
     }
-    converted
+    resources
+}
+
+fn to_aggregated_resource(entry: &Value, group: &str, version: &str) -> Value {
+    let mut resource = json!({
+        "resource": entry["name"],
+        "responseKind": response_kind(entry, group, version),
+        "scope": scope(entry),
+        "singularResource": entry["singularName"],
+        "verbs": entry["verbs"],
+    });
+    for key in ["shortNames", "categories"] {
+        if let Some(names) = entry.get(key) {
+            resource[key] = names.clone();
+        }
+    }
+    resource
+}
+
+/// Returns the kind of an `APIResource`, whose group and version default to those of its list.
+fn response_kind(entry: &Value, list_group: &str, list_version: &str) -> Value {
+    let group = entry["group"].as_str().filter(|group| !group.is_empty()).unwrap_or(list_group);
+    let version = entry["version"].as_str().filter(|version| !version.is_empty()).unwrap_or(list_version);
+    json!({"group": group, "version": version, "kind": entry["kind"]})
+}
+
+fn scope(entry: &Value) -> &'static str {
+    if entry["namespaced"] == true { "Namespaced" } else { "Cluster" }
 }
 
 #[cfg(test)]

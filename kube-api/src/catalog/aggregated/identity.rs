@@ -13,24 +13,27 @@ use kube_api_schema::error::{Error, Result};
 /// Fails if a value is not valid in a header. Dropping the value instead would change the user's identity.
 pub(crate) fn headers(user: &User) -> Result<HeaderMap> {
     let mut headers = HeaderMap::new();
-    let mut add = |name: &str, value: &str| -> Result<()> {
-        let name = HeaderName::from_bytes(name.as_bytes()).map_err(|_| invalid_header_error(name))?;
-        headers.append(
-            name,
-            HeaderValue::from_bytes(value.as_bytes()).map_err(|_| invalid_header_error(value))?,
-        );
-        Ok(())
-    };
-    add("x-remote-user", &user.name)?;
+    append(&mut headers, "x-remote-user", &user.name)?;
     if !user.uid.is_empty() {
-        add("x-remote-uid", &user.uid)?;
+        append(&mut headers, "x-remote-uid", &user.uid)?;
     }
-    user.groups.iter().try_for_each(|group| add("x-remote-group", group))?;
+    for group in &user.groups {
+        append(&mut headers, "x-remote-group", group)?;
+    }
     for (key, values) in &user.extra {
         let name = format!("x-remote-extra-{}", escape_header_key(key));
-        values.iter().try_for_each(|value| add(&name, value))?;
+        for value in values {
+            append(&mut headers, &name, value)?;
+        }
     }
     Ok(headers)
+}
+
+fn append(headers: &mut HeaderMap, name: &str, value: &str) -> Result<()> {
+    let name = HeaderName::from_bytes(name.as_bytes()).map_err(|_| invalid_header_error(name))?;
+    let value = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| invalid_header_error(value))?;
+    headers.append(name, value);
+    Ok(())
 }
 
 fn invalid_header_error(text: &str) -> Error {

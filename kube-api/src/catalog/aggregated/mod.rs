@@ -13,3 +13,4 @@ pub(crate) use apis::{AggregatedApi, AggregatedApis};
 pub(crate) use backend::{ApiBackend, InProcessService};
 pub(crate) use identity::headers as identity_headers;
 pub(crate) use openapi::add as add_openapi;
+pub(crate) use tls::ProxyClientCertificate;

@@ -1,6 +1,6 @@
 //! Merges the OpenAPI v2 documents of several API servers into one.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use serde_json::{Map, Value, json};
 
@@ -39,36 +39,55 @@ fn take_object(value: &mut Value, key: &str) -> Map<String, Value> {
 pub(crate) fn add(document: &mut Value, mut portion: Value) {
     let definitions = take_object(&mut portion, "definitions");
     let target_definitions = kube_api_schema::object::field_mut(document, "definitions");
-    let differs = |name: &String| {
-        target_definitions.get(name).is_some_and(|existing| definitions.get(name) != Some(existing))
-    };
-    let taken: HashSet<&String> = target_definitions.keys().chain(definitions.keys()).collect();
-    let unused_name = |name: &String| {
-        let mut names = (2..).map(|number| format!("{name}_v{number}"));
-        names.find(|other| !taken.contains(other)).unwrap_or_default()
-    };
-    let renamed: HashMap<String, String> = definitions
-        .keys()
-        .filter(|name| differs(name))
-        .map(|name| (name.clone(), unused_name(name)))
-        .collect();
+    let renamed = rename_conflicts(target_definitions, &definitions);
     for (name, mut definition) in definitions {
         rename_references(&mut definition, &renamed);
-        target_definitions.entry(renamed.get(&name).cloned().unwrap_or(name)).or_insert(definition);
+        let name = renamed.get(&name).cloned().unwrap_or(name);
+        target_definitions.entry(name).or_insert(definition);
     }
+
     let mut paths = take_object(&mut portion, "paths");
-    paths.values_mut().for_each(|path| rename_references(path, &renamed));
+    for path in paths.values_mut() {
+        rename_references(path, &renamed);
+    }
     kube_api_schema::object::field_mut(document, "paths").extend(paths);
+}
+
+/// Returns an unused name for each added definition that differs from the existing one of its name.
+fn rename_conflicts(existing: &Map<String, Value>, added: &Map<String, Value>) -> HashMap<String, String> {
+    let mut renamed = HashMap::new();
+    for (name, definition) in added {
+        if existing.get(name).is_none_or(|existing| existing == definition) {
+            continue;
+        }
+        let unused_name = (2..)
+            .map(|number| format!("{name}_v{number}"))
+            .find(|candidate| !existing.contains_key(candidate) && !added.contains_key(candidate));
+        renamed.insert(name.clone(), unused_name.unwrap_or_default());
+    }
+    renamed
+}
+
+/// Returns the name of the definition that an object's `$ref` points to.
+fn referenced_name(object: &Map<String, Value>) -> Option<&str> {
+    object.get("$ref")?.as_str()?.strip_prefix(DEFINITIONS_PREFIX)
 }
 
 fn collect_references(value: &Value, found: &mut Vec<String>) {
     match value {
         Value::Object(map) => {
-            let name = map.get("$ref").and_then(|target| target.as_str()?.strip_prefix(DEFINITIONS_PREFIX));
-            found.extend(name.map(str::to_owned));
-            map.values().for_each(|value| collect_references(value, found));
+            if let Some(name) = referenced_name(map) {
+                found.push(name.to_owned());
+            }
+            for nested in map.values() {
+                collect_references(nested, found);
+            }
         }
-        Value::Array(items) => items.iter().for_each(|item| collect_references(item, found)),
+        Value::Array(items) => {
+            for item in items {
+                collect_references(item, found);
+            }
+        }
         _ => {}
     }
 }
@@ -76,15 +95,18 @@ fn collect_references(value: &Value, found: &mut Vec<String>) {
 fn rename_references(value: &mut Value, names: &HashMap<String, String>) {
     match value {
         Value::Object(map) => {
-            let name = map
-                .get("$ref")
-                .and_then(|target| names.get(target.as_str()?.strip_prefix(DEFINITIONS_PREFIX)?));
-            if let Some(name) = name {
+            if let Some(name) = referenced_name(map).and_then(|name| names.get(name)) {
                 map.insert("$ref".to_owned(), format!("{DEFINITIONS_PREFIX}{name}").into());
             }
-            map.values_mut().for_each(|value| rename_references(value, names));
+            for nested in map.values_mut() {
+                rename_references(nested, names);
+            }
         }
-        Value::Array(items) => items.iter_mut().for_each(|item| rename_references(item, names)),
+        Value::Array(items) => {
+            for item in items {
+                rename_references(item, names);
+            }
+        }
         _ => {}
     }
 }

@@ -6,26 +6,59 @@ use kube_api_pki::pki::Identity;
 use kube_api_schema::object::text;
 use kube_shared_transport::Verifier;
 use rustls::ClientConfig;
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::Value;
 
-use crate::net::outbound::bundle_verifier;
+use crate::net::outbound::{ClientTlsError, bundle_verifier};
+use crate::net::serve::IdentityFiles;
 
-/// Builds the TLS configuration from an `APIService` spec. The error text is returned to clients of that API.
-pub(crate) fn config(spec: &Value, identity: Option<&Identity>) -> Result<Arc<ClientConfig>, String> {
-    let is_insecure = spec.get("insecureSkipTLSVerify") == Some(&Value::Bool(true));
-    let verifier = if is_insecure {
+/// The client certificate that makes an extension API server or a peer trust the `X-Remote-*` headers.
+#[derive(Debug, Clone)]
+pub(crate) enum ProxyClientCertificate {
+    Fixed(Identity),
+    /// Files that may be rotated while the server runs.
+    Files(Arc<IdentityFiles>),
+}
+
+/// The CA bundle of an `APIService` or the proxy client certificate is unusable. The message is returned to
+/// clients of that API.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TlsConfigError {
+    #[error(transparent)]
+    CaBundle(#[from] ClientTlsError),
+    #[error("the proxy client certificate: {0}")]
+    ClientCertificate(pem::Error),
+    #[error("the proxy client key: {0}")]
+    ClientKey(pem::Error),
+    #[error(transparent)]
+    Rustls(#[from] rustls::Error),
+}
+
+/// Builds the TLS configuration from an `APIService` spec.
+pub(super) fn config(
+    spec: &Value,
+    certificate: Option<&ProxyClientCertificate>,
+) -> Result<Arc<ClientConfig>, TlsConfigError> {
+    let verifier = if spec["insecureSkipTLSVerify"] == true {
         Verifier::insecure()
     } else {
-        bundle_verifier(text(spec, "/caBundle")).map_err(|error| error.to_string())?
+        bundle_verifier(text(spec, "/caBundle"))?
     };
-    let builder = verifier.client_config().map_err(|error| error.to_string())?;
-    let Some(identity) = identity else { return Ok(Arc::new(builder.with_no_client_auth())) };
-    let chain = CertificateDer::pem_slice_iter(identity.cert_pem.as_bytes()).collect::<Result<Vec<_>, _>>();
-    let chain = chain.map_err(|error| format!("the proxy client certificate: {error}"))?;
-    let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes());
-    let key = key.map_err(|error| format!("the proxy client key: {error}"))?;
-    let config = builder.with_client_auth_cert(chain, key).map_err(|error| error.to_string())?;
-    Ok(Arc::new(config))
+    let builder = verifier.client_config()?;
+
+    match certificate {
+        None => Ok(Arc::new(builder.with_no_client_auth())),
+        Some(ProxyClientCertificate::Files(files)) => {
+            Ok(files.apply_to_client_config(builder.with_no_client_auth()))
+        }
+        Some(ProxyClientCertificate::Fixed(identity)) => {
+            let chain = CertificateDer::pem_slice_iter(identity.cert_pem.as_bytes())
+                .collect::<Result<Vec<_>, _>>()
+                .map_err(TlsConfigError::ClientCertificate)?;
+            let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes())
+                .map_err(TlsConfigError::ClientKey)?;
+            Ok(Arc::new(builder.with_client_auth_cert(chain, key)?))
+        }
+    }
 }

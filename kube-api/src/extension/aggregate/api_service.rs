@@ -1,7 +1,9 @@
-use kube_api_schema::object::{meta, text};
-use kube_api_schema::pointer::JsonLookupExt;
+//! The aggregator's view of a stored `APIService`.
+
+use kube_api_schema::object::{list, meta, text};
 use serde_json::Value;
 
+use super::status::AvailableCondition;
 use super::{GROUP, PLURAL};
 use crate::catalog::view::WatchedObjects;
 
@@ -27,18 +29,15 @@ impl ApiServiceInfo {
     }
 
     pub(super) fn new(object: &Value) -> Self {
-        let managed =
-            object.at("/metadata/labels").and_then(|labels| labels.get(AUTOMANAGED_LABEL)?.as_str());
-        let mut conditions = object.at("/status/conditions").and_then(Value::as_array).into_iter().flatten();
+        let managed = object["metadata"]["labels"][AUTOMANAGED_LABEL].as_str();
+        let available =
+            list(object, "/status/conditions").iter().find(|condition| condition["type"] == "Available");
         Self {
             name: meta(object, "name").to_owned(),
             uid: meta(object, "uid").to_owned(),
             managed: managed.unwrap_or_default().to_owned(),
             spec: object["spec"].clone(),
-            available: conditions
-                .find(|condition| condition["type"] == "Available")
-                .cloned()
-                .unwrap_or_default(),
+            available: available.cloned().unwrap_or_default(),
         }
     }
 
@@ -48,8 +47,9 @@ impl ApiServiceInfo {
     }
 
     /// Whether the `Available` condition has this status, reason and message. Ignores `lastTransitionTime`.
-    pub(super) fn has_condition(&self, status: &str, reason: &str, message: &str) -> bool {
-        let current = ["/status", "/reason", "/message"].map(|key| text(&self.available, key));
-        current == [status, reason, message]
+    pub(super) fn has_condition(&self, condition: &AvailableCondition) -> bool {
+        text(&self.available, "/status") == condition.status
+            && text(&self.available, "/reason") == condition.reason
+            && text(&self.available, "/message") == condition.message
     }
 }

@@ -17,7 +17,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::api_service::{AUTOMANAGED_LABEL, ApiServiceInfo};
-use super::{GROUP, PLURAL, status};
+use super::status::{self, AvailableCondition};
+use super::{GROUP, PLURAL};
 use crate::catalog::ServedApiCatalog;
 use crate::catalog::aggregated::priority;
 use crate::catalog::aggregated::priority::DiscoveryPriority;
@@ -64,11 +65,16 @@ pub(super) async fn run(
         let desired = desired_api_services(&registry.catalog());
         let actions = plan_actions(&desired, &existing.get(), &synced, is_first);
         let pause = pacer.pause_after(started.elapsed());
+
         let writes = actions.iter().map(|(name, action)| apply_action(&registry, name, action));
         let failed: HashSet<String> = join_all(writes).await.into_iter().flatten().collect();
         synced.extend(desired.into_keys().filter(|name| !failed.contains(name)));
-        is_first &= !failed.is_empty();
+        // Only the first pass deletes obsolete `onstart` objects, so it is repeated until it succeeds.
+        if failed.is_empty() {
+            is_first = false;
+        }
         drop(registry);
+
         tokio::time::sleep(pause).await;
         let delay = if failed.is_empty() { Duration::MAX } else { RETRY_DELAY };
         let is_running = tokio::select! {
@@ -84,31 +90,34 @@ pub(super) async fn run(
 
 /// Returns the desired `APIService` of every locally served group version, by name.
 fn desired_api_services(catalog: &ServedApiCatalog) -> BTreeMap<String, DesiredApiService> {
+    let mut desired = BTreeMap::new();
+
     let mut seen = HashSet::new();
-    let local = catalog.kinds.iter().filter(|kind| seen.insert((&kind.group, &kind.version))).map(|kind| {
+    for kind in catalog.kinds.iter().filter(|kind| kind.group != GROUP) {
+        let is_new_version = seen.insert((&kind.group, &kind.version));
+        if !is_new_version {
+            continue;
+        }
+        // A group version that is not built in belongs to a CRD, which can come and go at any time.
         let builtin = priority::builtin(&kind.group, &kind.version);
-        (
-            kind.group.as_ref(),
-            kind.version.as_ref(),
-            builtin.unwrap_or(priority::CRD_DEFAULT),
-            builtin.is_none(),
-        )
-    });
-    let in_process = catalog.apis.iter().filter(|api| api.is_auto_registered);
-    let in_process = in_process.map(|api| (api.group.as_str(), api.version.as_str(), api.priority, false));
-    let all = local.chain(in_process).filter(|(group, ..)| *group != GROUP);
-    all.map(|(group, version, priority, sync_always)| {
-        (
-            format!("{version}.{group}"),
-            DesiredApiService { sync_always, spec: spec(group, version, priority) },
-        )
-    })
-    .collect()
+        let spec = spec(&kind.group, &kind.version, builtin.unwrap_or(priority::CRD_DEFAULT));
+        let name = format!("{}.{}", kind.version, kind.group);
+        desired.insert(name, DesiredApiService { sync_always: builtin.is_none(), spec });
+    }
+
+    for api in catalog.apis.iter().filter(|api| api.is_auto_registered && api.group != GROUP) {
+        let spec = spec(&api.group, &api.version, api.priority);
+        let name = format!("{}.{}", api.version, api.group);
+        desired.insert(name, DesiredApiService { sync_always: false, spec });
+    }
+    desired
 }
 
 fn spec(group: &str, version: &str, priority: DiscoveryPriority) -> Value {
     let mut spec = json!({
-        "version": version, "groupPriorityMinimum": priority.group, "versionPriority": priority.version,
+        "version": version,
+        "groupPriorityMinimum": priority.group,
+        "versionPriority": priority.version,
     });
     if !group.is_empty() {
         spec["group"] = group.into();
@@ -125,35 +134,48 @@ fn plan_actions(
     synced: &HashSet<String>,
     is_first: bool,
 ) -> Vec<(String, ApiServiceSyncAction)> {
-    let names: HashSet<&String> = existing.iter().map(|api_service| &api_service.name).collect();
-    let missing = desired.iter().filter(|(name, api_service)| {
-        !names.contains(*name) && (api_service.sync_always || !synced.contains(*name))
-    });
-    let create =
-        missing.map(|(name, api_service)| (name.clone(), ApiServiceSyncAction::Create(api_service.clone())));
-    let others = existing.iter().filter_map(|api_service| {
-        let is_new = if desired.contains_key(&api_service.name) {
-            !synced.contains(&api_service.name)
-        } else {
-            is_first
-        };
-        let is_managed = api_service.managed == "true"
-            || api_service.managed == "onstart" && is_new && !api_service.is_remote();
-        let action = match desired.get(&api_service.name) {
-            None if is_managed => ApiServiceSyncAction::Delete(api_service.uid.clone()),
-            Some(desired) if is_managed && desired.spec != api_service.spec => {
-                ApiServiceSyncAction::UpdateSpec(desired.spec.clone())
-            }
-            _ if !api_service.is_remote()
-                && !api_service.has_condition("True", "Local", status::LOCAL_MESSAGE) =>
-            {
-                ApiServiceSyncAction::MarkAvailable
-            }
-            _ => return None,
-        };
-        Some((api_service.name.clone(), action))
-    });
-    create.chain(others).collect()
+    let mut actions = Vec::new();
+
+    let existing_names: HashSet<&String> = existing.iter().map(|api_service| &api_service.name).collect();
+    for (name, api_service) in desired {
+        if !existing_names.contains(name) && (api_service.sync_always || !synced.contains(name)) {
+            actions.push((name.clone(), ApiServiceSyncAction::Create(api_service.clone())));
+        }
+    }
+
+    for api_service in existing {
+        let name = &api_service.name;
+        let desired = desired.get(name);
+        let is_first_sync = if desired.is_some() { !synced.contains(name) } else { is_first };
+        if let Some(action) = plan_for_existing(api_service, desired, is_first_sync) {
+            actions.push((name.clone(), action));
+        }
+    }
+    actions
+}
+
+fn plan_for_existing(
+    existing: &ApiServiceInfo,
+    desired: Option<&DesiredApiService>,
+    is_first_sync: bool,
+) -> Option<ApiServiceSyncAction> {
+    let is_managed = match existing.managed.as_str() {
+        "true" => true,
+        "onstart" => is_first_sync && !existing.is_remote(),
+        _ => false,
+    };
+    if is_managed {
+        let Some(desired) = desired else { return Some(ApiServiceSyncAction::Delete(existing.uid.clone())) };
+        if desired.spec != existing.spec {
+            return Some(ApiServiceSyncAction::UpdateSpec(desired.spec.clone()));
+        }
+    }
+
+    // The condition of an API behind a Service is written by its availability monitor.
+    if existing.is_remote() || existing.has_condition(&AvailableCondition::LOCAL) {
+        return None;
+    }
+    Some(ApiServiceSyncAction::MarkAvailable)
 }
 
 /// Applies an action, and returns the `APIService` name if the action must be retried.
@@ -162,7 +184,7 @@ async fn apply_action(registry: &Registry, name: &str, action: &ApiServiceSyncAc
         // Another writer won the race. The watch delivers its change, which triggers another reconcile.
         Ok(()) | Err(Error::AlreadyExists(_) | Error::Conflict { .. } | Error::NotFound(_)) => None,
         Err(error) => {
-            tracing::warn!(name, %error, "failed to write APIService");
+            tracing::warn!(name, %error, "failed to write APIService, will retry");
             Some(name.to_owned())
         }
     }
@@ -175,31 +197,33 @@ async fn try_apply_action(registry: &Registry, name: &str, action: &ApiServiceSy
         ApiServiceSyncAction::Create(DesiredApiService { sync_always, spec }) => {
             let labels = json!({AUTOMANAGED_LABEL: if *sync_always { "true" } else { "onstart" }});
             let object = json!({
-                "kind": "APIService", "apiVersion": format!("{GROUP}/v1"), "metadata": {"name": name, "labels": labels},
+                "kind": "APIService",
+                "apiVersion": format!("{GROUP}/v1"),
+                "metadata": {"name": name, "labels": labels},
                 "spec": spec,
             });
             let body = Decoded { value: object, duplicates: Vec::new() };
-            registry.create(&subject, body, &options).await.map(drop)
+            registry.create(&subject, body, &options).await?;
         }
         ApiServiceSyncAction::UpdateSpec(spec) => {
-            let make = |live: &LiveObject| {
-                let mut object = live.object.clone();
-                object["spec"] = spec.clone();
-                Ok(object.into())
-            };
+            let part = ResourceOrSubresource::MainResource;
             registry
-                .guaranteed_update(&subject, ResourceOrSubresource::MainResource, &options, make)
-                .await
-                .map(drop)
+                .guaranteed_update(&subject, part, &options, |live: &LiveObject| {
+                    let mut object = live.object.clone();
+                    object["spec"] = spec.clone();
+                    Ok(object.into())
+                })
+                .await?;
         }
         ApiServiceSyncAction::Delete(uid) => {
             let options = DeleteOptions { uid: Some(uid.clone()), ..DeleteOptions::default() };
-            registry.delete(&subject, &options).await.map(drop)
+            registry.delete(&subject, &options).await?;
         }
         ApiServiceSyncAction::MarkAvailable => {
-            status::write(registry, name, ["True", "Local", status::LOCAL_MESSAGE]).await
+            status::write(registry, name, &AvailableCondition::LOCAL).await?
         }
     }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -213,7 +237,9 @@ mod tests {
 
     fn existing_api_service(name: &str, managed: &str, more: Value) -> ApiServiceInfo {
         let mut spec = spec("a", "v1", DiscoveryPriority { group: 1, version: 1 });
-        more.as_object().into_iter().flatten().for_each(|(key, value)| spec[key] = value.clone());
+        for (key, value) in more.as_object().unwrap() {
+            spec[key] = value.clone();
+        }
         let condition = json!({"type": "Available", "status": "True", "reason": "Local", "message": status::LOCAL_MESSAGE});
         let labels = json!({AUTOMANAGED_LABEL: managed});
         ApiServiceInfo::new(&json!({

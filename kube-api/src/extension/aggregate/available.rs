@@ -26,24 +26,34 @@ pub(super) fn unavailable_reason(
     let Some(found) = list(service, "/spec/ports").iter().find(|entry| entry["port"] == *port) else {
         return Some(("ServicePortError", format!("{description} is not listening on port {port}")));
     };
-    let port = text(found, "/name");
-    let belongs_to_service =
-        |slice: &&Arc<Value>| text(slice, "/metadata/labels/kubernetes.io~1service-name") == name;
-    let mut service_slices = slices.iter().filter(belongs_to_service).peekable();
+
+    let mut service_slices = slices
+        .iter()
+        .filter(|slice| text(slice, "/metadata/labels/kubernetes.io~1service-name") == name)
+        .peekable();
     if service_slices.peek().is_none() {
         return Some(("EndpointsNotFound", format!("cannot find endpointslices for {description}")));
     }
-    let is_ready = |slice: &Value| {
-        list(slice, "/endpoints")
-            .iter()
-            .any(|endpoint| endpoint.at("/conditions/ready") != Some(&Value::Bool(false)))
-    };
-    let has_port = |slice: &Value| {
-        list(slice, "/ports").iter().any(|entry| text(entry, "/name") == port && entry["port"].is_u64())
-    };
-    let is_served = service_slices.any(|slice| is_ready(slice) && has_port(slice));
-    let missing = || format!("endpointslices for {description} have no addresses with port name {port:?}");
-    (!is_served).then(|| ("MissingEndpoints", missing()))
+
+    // An EndpointSlice has the target port's number, so only the name links it to the Service's port.
+    let port_name = text(found, "/name");
+    if !service_slices.any(|slice| has_ready_endpoint(slice) && has_port(slice, port_name)) {
+        let message =
+            format!("endpointslices for {description} have no addresses with port name {port_name:?}");
+        return Some(("MissingEndpoints", message));
+    }
+    None
+}
+
+/// Whether an EndpointSlice has a ready endpoint. One without the `ready` condition counts as ready.
+fn has_ready_endpoint(slice: &Value) -> bool {
+    list(slice, "/endpoints")
+        .iter()
+        .any(|endpoint| endpoint.at("/conditions/ready") != Some(&Value::Bool(false)))
+}
+
+fn has_port(slice: &Value, name: &str) -> bool {
+    list(slice, "/ports").iter().any(|port| text(port, "/name") == name && port["port"].is_u64())
 }
 
 #[cfg(test)]

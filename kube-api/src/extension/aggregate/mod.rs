@@ -31,11 +31,11 @@ mod trust;
 
 use std::sync::Arc;
 
-use kube_api_pki::pki::Identity;
 use kube_api_schema::error::Result;
 
 pub(crate) use trust::ClusterAuthenticationInfo;
 
+use crate::catalog::aggregated::ProxyClientCertificate;
 use crate::catalog::aggregated::remote::ExtensionServerDialer;
 use crate::catalog::view::StaticGroupResource;
 use crate::net::egress::EgressType;
@@ -50,30 +50,27 @@ const KINDS: &[StaticGroupResource] = &[(GROUP, PLURAL)];
 
 /// Serves the APIs registered by `APIService` objects, and watches those objects until the registry is
 /// dropped. Does nothing if the `APIService` kind is not served. Services are dialed through `connector`, or
-/// directly over TCP. `identity` is the proxy client certificate.
+/// directly over TCP. `certificate` is presented to them.
 ///
 /// # Errors
 /// Fails if the `APIService` objects cannot be read.
 pub(crate) async fn start(
     registry: &Arc<Registry>,
     connector: Option<Arc<dyn NodeConnector>>,
-    (identity, files): (Option<Identity>, Option<Arc<crate::net::serve::IdentityFiles>>),
+    certificate: Option<ProxyClientCertificate>,
 ) -> Result<()> {
     if registry.kind(GROUP, "v1", PLURAL).is_err() {
         return Ok(());
     }
+
     let api_services = registry.synced_view(KINDS, ApiServiceInfo::list).await?;
     let connector = connector.unwrap_or_else(|| Arc::new(TcpConnector(EgressType::Cluster)));
-    let mut routes = AggregatedApiRoutes::new(
-        ExtensionServerDialer {
-            reader: Arc::downgrade(&registry.reader),
-            connector,
-            identity,
-            identity_files: files,
-        },
-        Arc::downgrade(registry),
-    );
+    let dialer = ExtensionServerDialer { reader: Arc::downgrade(&registry.reader), connector, certificate };
+
+    // The first sync is not left to the task, so that the first request already finds the existing APIs.
+    let mut routes = AggregatedApiRoutes::new(dialer, Arc::downgrade(registry));
     routes.sync(registry, &api_services.get());
+
     registry.tasks.spawn("aggregated API routes", routes.run(api_services.clone()));
     registry.tasks.spawn(
         "APIService registration",

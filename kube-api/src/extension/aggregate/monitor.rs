@@ -4,9 +4,8 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures::stream::{self, BoxStream, SelectAll};
+use futures::stream::{BoxStream, SelectAll};
 use futures::{FutureExt, StreamExt};
-use kube_api_http::request::{ListOptions, QueryParams};
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Error;
 use kube_api_schema::object::text;
@@ -16,7 +15,7 @@ use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::available::unavailable_reason;
-use super::status;
+use super::status::{self, AvailableCondition};
 use crate::catalog::aggregated::backend::ApiBackend;
 use crate::catalog::aggregated::documents::AggregatedApiDocuments;
 use crate::catalog::aggregated::remote::{ExtensionServerDialer, RemoteBackend, ServiceReference};
@@ -32,7 +31,7 @@ const DEBOUNCE_DELAY: Duration = Duration::from_millis(50);
 /// The kinds whose changes trigger an availability check.
 const WATCHED_KINDS: [StaticGroupResource; 2] = [("", "services"), ("discovery.k8s.io", "endpointslices")];
 
-/// The number of series of outages beyond which all start again.
+/// The maximum number of series in the outage metric. When it is reached, all counters are reset.
 const MAX_OUTAGE_SERIES: usize = 1024;
 
 /// A handle to the task that monitors one `APIService`. Dropping the handle aborts the task.
@@ -45,17 +44,18 @@ pub(super) struct AvailabilityMonitor {
 }
 
 impl AvailabilityMonitor {
-    /// Starts monitoring an `APIService`, with `before` as its initial discovery and OpenAPI documents.
+    /// Starts monitoring an `APIService`, with `documents` as its initial discovery and OpenAPI documents.
     /// Notifies `changed` whenever those documents change.
     pub(super) fn start(
         name: &str,
         spec: &Value,
-        (dial_context, registry): (&Arc<ExtensionServerDialer>, &Weak<Registry>),
-        before: Arc<AggregatedApiDocuments>,
+        dialer: &Arc<ExtensionServerDialer>,
+        registry: &Weak<Registry>,
+        documents: Arc<AggregatedApiDocuments>,
         changed: &Arc<Notify>,
     ) -> Self {
-        let remote = Arc::new(RemoteBackend::new(spec, Arc::clone(dial_context)));
-        let cached_documents = Arc::new(Mutex::new(before));
+        let remote = Arc::new(RemoteBackend::new(spec, Arc::clone(dialer)));
+        let cached_documents = Arc::new(Mutex::new(documents));
         let monitor_task = AvailabilityCheckTask {
             name: name.to_owned(),
             group: text(spec, "/group").to_owned(),
@@ -94,19 +94,32 @@ impl AvailabilityCheckTask {
         let mut backoff = INITIAL_BACKOFF;
         let mut was_available = true;
         loop {
-            let (condition, documents) = self.check_availability().await;
+            // The documents are published first, so that they are there once the API is marked available.
+            let (condition, documents) = match self.check_availability().await {
+                Ok(documents) => (AvailableCondition::PASSED, documents),
+                Err(condition) => (condition, AggregatedApiDocuments::default()),
+            };
             self.publish(documents);
+
             let Some(registry) = self.registry.upgrade() else { return };
-            let [status, reason, message] = &condition;
-            let written = status::write(&registry, &self.name, [status, reason, message]).await;
-            if std::mem::replace(&mut was_available, status == "True") && status != "True" {
-                count_outage(&registry, &self.name, reason);
+            let is_recorded = self.write_condition(&registry, &condition).await;
+            if was_available && !condition.is_available() {
+                tracing::debug!(name = self.name, reason = condition.reason, "APIService became unavailable");
+                count_outage(&registry, &self.name, condition.reason);
             }
+            was_available = condition.is_available();
             drop(registry);
 
-            let is_healthy = status == "True" && matches!(written, Ok(()) | Err(Error::NotFound(_)));
-            let delay = if is_healthy { CHECK_INTERVAL } else { backoff };
-            backoff = if is_healthy { INITIAL_BACKOFF } else { (backoff * 2).min(CHECK_INTERVAL) };
+            let delay;
+            if condition.is_available() && is_recorded {
+                delay = CHECK_INTERVAL;
+                backoff = INITIAL_BACKOFF;
+            } else {
+                delay = backoff;
+                backoff = (backoff * 2).min(CHECK_INTERVAL);
+            }
+
+            // A change cuts the delay short. The next check also covers the changes that follow it closely.
             if let Ok(Some(())) = tokio::time::timeout(delay, changes.next()).await {
                 tokio::time::sleep(DEBOUNCE_DELAY).await;
                 while let Some(Some(())) = changes.next().now_or_never() {}
@@ -116,48 +129,57 @@ impl AvailabilityCheckTask {
 
     /// Returns a stream that yields on every change to a Service or EndpointSlice in the Service's namespace.
     fn changes(&self, registry: &Registry) -> SelectAll<BoxStream<'static, ()>> {
-        let watch_kind = |(group, plural): StaticGroupResource| {
-            let kind = registry.catalog().resource(group, plural)?;
-            let everything = ListOptions::parse(&QueryParams::default(), true).ok()?;
-            let filter = registry.filter(&kind, &self.reference.namespace, "", &everything).ok()?;
-            // Skip the initial list, because the first check runs anyway.
-            Some(follow(registry.cache(&kind).ok()?, filter).skip(1).map(drop).boxed())
-        };
-        stream::select_all(WATCHED_KINDS.into_iter().filter_map(watch_kind))
+        let mut changes = SelectAll::new();
+        for kind in WATCHED_KINDS {
+            if let Some((cache, filter)) = registry.filtered_watch_source(kind, &self.reference.namespace, "")
+            {
+                // Skip the initial list, because the first check runs anyway.
+                changes.push(follow(cache, filter).skip(1).map(drop).boxed());
+            }
+        }
+        changes
     }
 
-    /// Returns the status, reason and message of the `Available` condition, and the API's documents if it is
-    /// available.
-    async fn check_availability(&self) -> ([String; 3], AggregatedApiDocuments) {
-        let condition =
-            |status: &str, reason: &str, message: String| [status.to_owned(), reason.to_owned(), message];
-        let no_documents = AggregatedApiDocuments::default();
+    /// Returns the API's documents if it is available, and otherwise the condition that says why not.
+    async fn check_availability(&self) -> Result<AggregatedApiDocuments, AvailableCondition> {
         match self.check_service().await {
+            Ok(None) => {}
+            Ok(Some((reason, message))) => return Err(AvailableCondition::unavailable(reason, message)),
             Err(error) => {
                 let ServiceReference { namespace, name, .. } = &self.reference;
                 let message = format!("service/{name} in {namespace:?} cannot be checked due to: {error}");
-                return (condition("Unknown", "ServiceAccessError", message), no_documents);
-            }
-            Ok(Some((reason, message))) => return (condition("False", reason, message), no_documents),
-            Ok(None) => {}
-        }
-        match AggregatedApiDocuments::fetch(&self.backend, &self.group, &self.version).await {
-            Ok(documents) => (condition("True", "Passed", "all checks passed".to_owned()), documents),
-            Err(error) => {
-                let address = self.reference.address();
-                let url = format!("https://{address}/apis/{}/{}", self.group, self.version);
-                let message = format!("failing or missing response from {url}: {error}");
-                (condition("False", "FailedDiscoveryCheck", message), no_documents)
+                return Err(AvailableCondition::unknown("ServiceAccessError", message));
             }
         }
+
+        AggregatedApiDocuments::fetch(&self.backend, &self.group, &self.version).await.map_err(|error| {
+            let address = self.reference.address();
+            let url = format!("https://{address}/apis/{}/{}", self.group, self.version);
+            let message = format!("failing or missing response from {url}: {error}");
+            AvailableCondition::unavailable("FailedDiscoveryCheck", message)
+        })
     }
 
+    /// Returns a reason and a message if the Service cannot serve the API.
     async fn check_service(&self) -> Result<Option<(&'static str, String)>, Error> {
-        let registry = self.registry.upgrade().ok_or_else(|| Error::internal("the server is going"))?;
+        let registry =
+            self.registry.upgrade().ok_or_else(|| Error::internal("the server is shutting down"))?;
         let ServiceReference { namespace, name, .. } = &self.reference;
         let service = registry.lookup("", "services", namespace, name).await?;
         let slices = Lookup::list(&*registry.reader, "discovery.k8s.io", "endpointslices", namespace).await?;
         Ok(unavailable_reason(&self.reference, service.as_deref(), &slices))
+    }
+
+    /// Writes the condition, and returns `false` if that must be retried.
+    async fn write_condition(&self, registry: &Registry, condition: &AvailableCondition) -> bool {
+        match status::write(registry, &self.name, condition).await {
+            // The deletion of the `APIService` is about to stop this task.
+            Ok(()) | Err(Error::NotFound(_)) => true,
+            Err(error) => {
+                tracing::debug!(name = self.name, %error, "failed to write APIService status, will retry");
+                false
+            }
+        }
     }
 
     fn publish(&self, documents: AggregatedApiDocuments) {
@@ -174,5 +196,5 @@ fn count_outage(registry: &Registry, name: &str, reason: &str) {
     if outages.len() >= MAX_OUTAGE_SERIES {
         outages.clear();
     }
-    *outages.entry([name, reason].map(str::to_owned)).or_default() += 1;
+    *outages.entry([name.to_owned(), reason.to_owned()]).or_default() += 1;
 }

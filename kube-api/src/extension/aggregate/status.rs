@@ -1,5 +1,7 @@
 //! Updates the `Available` condition of an `APIService`.
 
+use std::borrow::Cow;
+
 use kube_api_http::user::User;
 use kube_api_kinds::apply::LiveObject;
 use kube_api_kinds::kinds::ResourceOrSubresource;
@@ -8,44 +10,80 @@ use kube_api_schema::object::{field_mut, text};
 use serde_json::{Value, json};
 
 use super::{GROUP, PLURAL};
-use crate::registry::server_write_options;
-use crate::registry::{Registry, ResourceRequestContext};
+use crate::registry::{Registry, ResourceRequestContext, server_write_options};
 
 /// The condition message for a locally served API.
 pub(super) const LOCAL_MESSAGE: &str = "Local APIServices are always available";
 
-/// Writes the status, reason and message of the `Available` condition. Other conditions are unchanged.
-pub(super) async fn write(registry: &Registry, name: &str, fields: [&str; 3]) -> Result<()> {
-    let mut subject =
-        ResourceRequestContext::new(&registry.kind(GROUP, "v1", PLURAL)?, "", name, User::server());
+/// The `Available` condition of an `APIService`, without its `lastTransitionTime`.
+#[derive(Debug)]
+pub(super) struct AvailableCondition {
+    /// `True`, `False` or `Unknown`.
+    pub(super) status: &'static str,
+    pub(super) reason: &'static str,
+    pub(super) message: Cow<'static, str>,
+}
+
+impl AvailableCondition {
+    /// The condition of a locally served API.
+    pub(super) const LOCAL: Self =
+        Self { status: "True", reason: "Local", message: Cow::Borrowed(LOCAL_MESSAGE) };
+    /// The condition of a healthy API behind a Service.
+    pub(super) const PASSED: Self =
+        Self { status: "True", reason: "Passed", message: Cow::Borrowed("all checks passed") };
+
+    pub(super) fn unavailable(reason: &'static str, message: String) -> Self {
+        Self { status: "False", reason, message: message.into() }
+    }
+
+    pub(super) fn unknown(reason: &'static str, message: String) -> Self {
+        Self { status: "Unknown", reason, message: message.into() }
+    }
+
+    pub(super) fn is_available(&self) -> bool {
+        self.status == "True"
+    }
+}
+
+/// Writes the `Available` condition. Other conditions are unchanged.
+pub(super) async fn write(registry: &Registry, name: &str, condition: &AvailableCondition) -> Result<()> {
+    let kind = registry.kind(GROUP, "v1", PLURAL)?;
+    let mut subject = ResourceRequestContext::new(&kind, "", name, User::server());
     subject.subresource = "status".to_owned();
     let now = registry.config.clock.rfc3339();
-    let make = |live: &LiveObject| {
-        let mut object = live.object.clone();
-        set_available_condition(&mut object, fields, &now);
-        Ok(object.into())
-    };
+    let options = server_write_options()?;
+
     registry
-        .guaranteed_update(&subject, ResourceOrSubresource::Status, &server_write_options()?, make)
-        .await
-        .map(drop)
+        .guaranteed_update(&subject, ResourceOrSubresource::Status, &options, |live: &LiveObject| {
+            let mut object = live.object.clone();
+            set_available_condition(&mut object, condition, &now);
+            Ok(object.into())
+        })
+        .await?;
+    Ok(())
 }
 
 /// Updates the `Available` condition in place. `lastTransitionTime` changes only if the status does.
-fn set_available_condition(object: &mut Value, [status, reason, message]: [&str; 3], now: &str) {
+fn set_available_condition(object: &mut Value, condition: &AvailableCondition, now: &str) {
     let conditions = field_mut(object, "status").entry("conditions").or_insert_with(|| json!([]));
     let Value::Array(conditions) = conditions else { return };
     let existing = conditions.iter_mut().find(|existing| existing["type"] == "Available");
+
     let since = match &existing {
-        Some(existing) if existing["status"] == status => text(existing, "/lastTransitionTime").to_owned(),
-        _ => now.to_owned(),
+        Some(existing) if existing["status"] == condition.status => text(existing, "/lastTransitionTime"),
+        _ => now,
     };
-    let condition = json!({
-        "type": "Available", "status": status, "lastTransitionTime": since, "reason": reason, "message": message,
+    let updated = json!({
+        "type": "Available",
+        "status": condition.status,
+        "lastTransitionTime": since,
+        "reason": condition.reason,
+        "message": condition.message,
     });
+
     match existing {
-        Some(existing) => *existing = condition,
-        None => conditions.push(condition),
+        Some(existing) => *existing = updated,
+        None => conditions.push(updated),
     }
 }
 
@@ -59,9 +97,10 @@ mod tests {
         for (fields, now, since) in
             [(["False", "A", "a"], "1", "1"), (["False", "B", "b"], "2", "1"), (["True", "C", "c"], "3", "3")]
         {
-            set_available_condition(&mut object, fields, now);
-            let condition = &object["status"]["conditions"][1];
             let [status, reason, message] = fields;
+            let available = AvailableCondition { status, reason, message: message.into() };
+            set_available_condition(&mut object, &available, now);
+            let condition = &object["status"]["conditions"][1];
             let expected = json!({
                 "type": "Available", "status": status, "lastTransitionTime": since, "reason": reason, "message": message,
             });

@@ -47,10 +47,15 @@ impl ClusterAuthenticationInfo {
         let mut round = 0_usize;
         loop {
             let local = self.data();
-            let Some(registry) = registry.upgrade().filter(|_| !local.is_empty()) else { return };
+            if local.is_empty() {
+                return;
+            }
+
+            let Some(registry) = registry.upgrade() else { return };
             let is_due = local != written || round.is_multiple_of(POLLS_PER_RESYNC);
             let outcome = if is_due { write(&registry, &local).await } else { Ok(()) };
             drop(registry);
+
             let delay = match outcome {
                 Ok(()) => {
                     written = local;
@@ -58,7 +63,7 @@ impl ClusterAuthenticationInfo {
                     POLL_INTERVAL
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "failed to publish ConfigMap extension-apiserver-authentication");
+                    tracing::warn!(%error, "failed to publish ConfigMap {NAME}, will retry");
                     written = Map::new();
                     round = 0;
                     RETRY_DELAY
@@ -70,9 +75,10 @@ impl ClusterAuthenticationInfo {
 
     /// Returns the current client CA bundle.
     fn client_ca(&self) -> Arc<str> {
-        self.dynamic_client_ca
-            .as_ref()
-            .map_or_else(|| self.client_ca.as_str().into(), |now| Arc::clone(&now.borrow()))
+        match &self.dynamic_client_ca {
+            Some(current) => Arc::clone(&current.borrow()),
+            None => self.client_ca.as_str().into(),
+        }
     }
 
     fn data(&self) -> Map<String, Value> {
@@ -132,14 +138,11 @@ fn merge_value(existing: &str, local: &str, now: Timestamp) -> String {
         all.extend(new);
         return json!(all).to_string();
     }
-    let mut all: Vec<&str> = Vec::new();
-    let certificates = existing.split_inclusive(PEM_END).chain(local.split_inclusive(PEM_END));
+
     // Compare only the PEM blocks, because other servers may write the same certificates without the
     // preceding text.
-    for certificate in certificates
-        .filter(|text| text.ends_with(PEM_END))
-        .filter_map(|text| text.get(text.rfind(PEM_BEGIN)?..))
-    {
+    let mut all: Vec<&str> = Vec::new();
+    for certificate in pem_blocks(existing).chain(pem_blocks(local)) {
         if !all.contains(&certificate) && !is_expired(certificate, now) {
             all.push(certificate);
         }
@@ -147,10 +150,19 @@ fn merge_value(existing: &str, local: &str, now: Timestamp) -> String {
     all.iter().map(|certificate| format!("{certificate}\n")).collect()
 }
 
+/// Returns the certificates of a PEM bundle, without the text between them.
+fn pem_blocks(bundle: &str) -> impl Iterator<Item = &str> {
+    bundle
+        .split_inclusive(PEM_END)
+        .filter(|text| text.ends_with(PEM_END))
+        .filter_map(|text| text.get(text.rfind(PEM_BEGIN)?..))
+}
+
+/// Whether a certificate has expired. One that cannot be parsed is kept.
 fn is_expired(certificate: &str, now: Timestamp) -> bool {
-    let end = |pem: Pem| Some(pem.parse_x509().ok()?.validity().not_after.timestamp());
-    let pem = Pem::iter_from_buffer(certificate.as_bytes()).next().and_then(std::result::Result::ok);
-    pem.and_then(end).is_some_and(|end| end < now.as_second() - EXPIRY_GRACE_SECONDS)
+    let Some(Ok(pem)) = Pem::iter_from_buffer(certificate.as_bytes()).next() else { return false };
+    let Ok(parsed) = pem.parse_x509() else { return false };
+    parsed.validity().not_after.timestamp() < now.as_second() - EXPIRY_GRACE_SECONDS
 }
 
 #[cfg(test)]

@@ -20,9 +20,11 @@ use serde_json::Value;
 pub(super) struct CachedCrd {
     /// The watch cache entry that the CRD was parsed from.
     entry: Weak<CacheEntry>,
+    /// The CRD without `spec.versions`.
     pub(super) summary: Value,
-    basis: Value,
-    pub(super) rows: Arc<CrdKinds>,
+    /// The fingerprint of the inputs that `kinds` was built from.
+    fingerprint: Value,
+    pub(super) kinds: Arc<CrdKinds>,
     /// Hashes of the group with each requested or accepted name.
     name_hashes: Vec<u64>,
     /// Whether the status is outdated, or depends on the names of other CRDs.
@@ -34,28 +36,28 @@ impl CachedCrd {
     /// Parses a CRD, and reuses the previously built kinds if their inputs are unchanged.
     pub(super) fn parse(level: Level, entry: &Arc<CacheEntry>, before: Option<&Self>) -> Result<Self> {
         let mut crd = nesting::parse(&entry.bytes()).map_err(Error::internal)?;
-        let basis = kinds_fingerprint(&crd);
-        let rows = match before {
-            Some(before) if before.basis == basis => Arc::clone(&before.rows),
+        let fingerprint = kinds_fingerprint(&crd);
+        let kinds = match before {
+            Some(before) if before.fingerprint == fingerprint => Arc::clone(&before.kinds),
             _ if is_condition_true(&crd, "Established") => {
                 Arc::new(build_kinds(level, &crd, super::conversion::webhook))
             }
             _ => Arc::default(),
         };
+
+        // The versions hold the schemas, which only the kinds need.
         if let Some(spec) = crd.get_mut("spec").and_then(Value::as_object_mut) {
             spec.remove("versions");
         }
-        let name_hashes = name_hashes(&crd);
-        let is_pending = is_pending(&crd);
-        let is_deleting = is_deleting(&crd);
+
         Ok(Self {
             entry: Arc::downgrade(entry),
+            fingerprint,
+            kinds,
+            name_hashes: name_hashes(&crd),
+            is_pending: is_pending(&crd),
+            is_deleting: is_deleting(&crd),
             summary: crd,
-            basis,
-            rows,
-            name_hashes,
-            is_pending,
-            is_deleting,
         })
     }
 
@@ -71,26 +73,36 @@ impl CachedCrd {
 }
 
 fn name_hashes(crd: &Value) -> Vec<u64> {
-    let lists = ["/spec/names", "/status/acceptedNames"].map(|path| crd.at(path).and_then(Value::as_object));
-    let fields = lists.into_iter().flatten().flatten().filter(|(field, _)| *field != "categories");
-    let names =
-        fields.flat_map(|(_, value)| value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice));
-    let hash = |name: &str| {
-        let mut hasher = DefaultHasher::new();
-        (text(crd, "/spec/group"), name).hash(&mut hasher);
-        hasher.finish()
-    };
-    let mut hashes: Vec<u64> = names.filter_map(Value::as_str).map(hash).collect();
+    let group = text(crd, "/spec/group");
+    let mut hashes = Vec::new();
+    for path in ["/spec/names", "/status/acceptedNames"] {
+        let Some(Value::Object(fields)) = crd.at(path) else { continue };
+        // Categories are meant to be shared, so they never conflict.
+        for (_, value) in fields.iter().filter(|(field, _)| *field != "categories") {
+            let names = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+            hashes.extend(names.iter().filter_map(Value::as_str).map(|name| name_hash(group, name)));
+        }
+    }
     hashes.sort_unstable();
     hashes.dedup();
     hashes
 }
 
-/// A status that is right if no other CRD exists has all requested names, which no other CRD can take away.
+fn name_hash(group: &str, name: &str) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (group, name).hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Whether a CRD's status may have to change.
 fn is_pending(crd: &Value) -> bool {
-    conditions::needs_status_update(crd) && {
-        let mut alone = crd.clone();
-        conditions::reconcile_status(&mut alone, &UsedCrdNames::default(), "");
-        alone["status"] != crd["status"]
+    if !conditions::needs_status_update(crd) {
+        return false;
     }
+
+    // A status that would be right without any other CRD has all the requested names, and no other CRD can
+    // take an accepted name away.
+    let mut alone = crd.clone();
+    conditions::reconcile_status(&mut alone, &UsedCrdNames::default(), "");
+    alone["status"] != crd["status"]
 }

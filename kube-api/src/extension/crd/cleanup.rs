@@ -13,7 +13,7 @@ use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{is_deleting, meta, meta_list, set_meta};
 use serde_json::Value;
 
-use crate::registry::{Registry, ResourceRequestContext, SubmittedObject};
+use crate::registry::{Registry, ResourceRequestContext};
 
 /// The initial and maximum backoff while waiting for custom resources that are held by finalizers. The
 /// backoff doubles each time.
@@ -25,16 +25,19 @@ pub(super) fn spawn(
     registry: &Arc<Registry>,
     crd: ResourceRequestContext,
     crd_summary: &Value,
-    rows: &Arc<CrdKinds>,
+    kinds: &CrdKinds,
 ) {
     if !meta_list(crd_summary, "finalizers").contains(&CLEANUP_FINALIZER) {
         return;
     }
     let uid = meta(crd_summary, "uid").to_owned();
-    if !registry.finalizing_crds.lock().insert(uid.clone()) {
+    let is_new = registry.finalizing_crds.lock().insert(uid.clone());
+    if !is_new {
         return;
     }
-    let (registry, kind) = (Arc::downgrade(registry), owned_kind(registry, rows));
+
+    let kind = owned_kind(registry, kinds);
+    let registry = Arc::downgrade(registry);
     tokio::spawn(async move {
         let mut backoff = INITIAL_BACKOFF;
         while let Some(false) = try_finalize(&registry, &crd, &uid, kind.as_ref()).await {
@@ -49,15 +52,18 @@ pub(super) fn spawn(
 
 /// Returns the kind whose objects are deleted with the CRD. Returns `None` if the storage is shared with a
 /// built-in kind, which owns those objects.
-fn owned_kind(registry: &Registry, rows: &CrdKinds) -> Option<Arc<Kind>> {
-    let stored = rows.storage.as_ref()?;
+fn owned_kind(registry: &Registry, kinds: &CrdKinds) -> Option<Arc<Kind>> {
+    let stored = kinds.storage.as_ref()?;
     let catalog = registry.catalog();
-    catalog.cache(stored)?;
     let is_shared = catalog.kinds.iter().any(|kind| {
-        (&kind.storage.group, &kind.storage.plural) == (&stored.storage.group, &stored.storage.plural)
-            && !rows.served.iter().any(|own| Arc::ptr_eq(own, kind))
+        kind.storage.group == stored.storage.group
+            && kind.storage.plural == stored.storage.plural
+            && !kinds.served.iter().any(|own| Arc::ptr_eq(own, kind))
     });
-    (!is_shared).then(|| without_converter(stored))
+    if is_shared || catalog.cache(stored).is_none() {
+        return None;
+    }
+    Some(without_converter(stored))
 }
 
 /// Returns the kind without its converter, so that a conversion webhook that is already gone cannot block deletion.
@@ -78,16 +84,22 @@ async fn try_finalize(
     let registry = registry.upgrade()?;
     let cleaned = match is_still_terminating(&registry, crd, uid).await {
         Ok(true) => delete_instances(&registry, crd, kind).await,
-        gone => gone.map(|_| true),
+        Ok(false) => return Some(true),
+        Err(error) => Err(error),
     };
-    Some(match cleaned {
-        Ok(is_clean) => is_clean,
-        Err(Error::NotFound(_)) => true,
+
+    match cleaned {
+        Ok(is_clean) => Some(is_clean),
+        Err(Error::NotFound(_)) => Some(true),
         Err(error) => {
-            tracing::warn!(name = crd.name, %error, "failed to delete custom resources of terminating CRD");
-            false
+            tracing::warn!(
+                name = crd.name,
+                %error,
+                "failed to delete custom resources of terminating CRD, will retry"
+            );
+            Some(false)
         }
-    })
+    }
 }
 
 /// Whether the CRD with this UID is still terminating. It may have been deleted and recreated under the same name.
@@ -166,14 +178,15 @@ async fn update_crd(
     crd: &ResourceRequestContext,
     edit: impl Fn(&mut Value) + Send + Sync,
 ) -> Result<()> {
-    let make = |live: &LiveObject| -> Result<SubmittedObject> {
-        let current = &live.object;
-        let mut object = current.clone();
-        edit(&mut object);
-        Ok(object.into())
-    };
     let options = WriteOptions::parse(&QueryParams::default())?;
-    registry.guaranteed_update(crd, ResourceOrSubresource::Status, &options, make).await.map(drop)
+    registry
+        .guaranteed_update(crd, ResourceOrSubresource::Status, &options, |live: &LiveObject| {
+            let mut object = live.object.clone();
+            edit(&mut object);
+            Ok(object.into())
+        })
+        .await?;
+    Ok(())
 }
 
 #[cfg(test)]

@@ -24,8 +24,7 @@ use serde_json::Value;
 use super::cached::CachedCrd;
 use super::cleanup;
 use crate::catalog::CrdKindsChange;
-use crate::registry::server_write_options;
-use crate::registry::{Registry, ResourceRequestContext, SubmittedObject};
+use crate::registry::{Registry, ResourceRequestContext, server_write_options};
 
 /// The initial and maximum backoff after a failure.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(200);
@@ -140,13 +139,18 @@ impl CrdController {
     fn replace(&mut self, revision: Revision, existing: impl Iterator<Item = WatchMessage>) {
         self.revision = revision;
         self.unapplied = self.crds.keys().map(|key| (key.clone(), None)).collect();
-        existing.for_each(|message| self.observe(message));
+        for message in existing {
+            self.observe(message);
+        }
     }
 
     fn observe(&mut self, message: WatchMessage) {
         let WatchMessage::Change(event) = message else { return };
         self.revision = self.revision.max(event.entry.revision());
-        let entry = (event.kind != WatchEventType::Deleted).then(|| Arc::clone(&event.entry));
+        let entry = match event.kind {
+            WatchEventType::Deleted => None,
+            _ => Some(Arc::clone(&event.entry)),
+        };
         self.unapplied.insert(event.entry.key.clone(), entry);
     }
 
@@ -163,14 +167,12 @@ impl CrdController {
                 Err(error) => outcome = Err(error),
             }
         }
+
         for cached in self.crds.values().filter(|cached| cached.is_deleting) {
-            cleanup::spawn(
-                registry,
-                self.status_subject(meta(&cached.summary, "name")),
-                &cached.summary,
-                &cached.rows,
-            );
+            let subject = self.status_subject(meta(&cached.summary, "name"));
+            cleanup::spawn(registry, subject, &cached.summary, &cached.kinds);
         }
+
         // A status write triggers another reconcile through the watch, so the revision counts as synced only
         // if nothing was written.
         if !has_written {
@@ -185,19 +187,27 @@ impl CrdController {
     async fn update_cache(&mut self) -> Vec<CrdKindsChange> {
         let mut changes = Vec::new();
         for (key, entry) in mem::take(&mut self.unapplied) {
-            if self.crds.get(&key).zip(entry.as_ref()).is_some_and(|(crd, entry)| crd.is_parsed_from(entry)) {
+            // A relist delivers the unchanged CRDs too.
+            if let Some(entry) = &entry
+                && let Some(cached) = self.crds.get(&key)
+                && cached.is_parsed_from(entry)
+            {
                 continue;
             }
+
             let old = self.crds.remove(&key);
             let new = entry.and_then(|entry| {
                 CachedCrd::parse(self.kind.level(), &entry, old.as_ref())
                     .inspect_err(|error| tracing::error!(?key, %error, "skipping malformed CRD"))
                     .ok()
             });
-            let kinds = new.as_ref().map(|crd| Arc::clone(&crd.rows));
-            if old.as_ref().map(|crd| Arc::as_ptr(&crd.rows)) != kinds.as_ref().map(Arc::as_ptr) {
+
+            // Parsing reuses unchanged kinds, so comparing pointers is enough.
+            let kinds = new.as_ref().map(|crd| Arc::clone(&crd.kinds));
+            if old.as_ref().map(|crd| Arc::as_ptr(&crd.kinds)) != kinds.as_ref().map(Arc::as_ptr) {
                 changes.push((key.clone(), kinds));
             }
+
             if let Some(new) = new {
                 self.crds.insert(key, new);
                 // Parsing a CRD is slow, so let other tasks run.
@@ -230,17 +240,19 @@ impl CrdController {
     async fn write_status(&self, registry: &Registry, updated: &Value) -> Result<()> {
         let observed_version = meta(updated, "resourceVersion");
         let subject = self.status_subject(meta(updated, "name"));
-        let make = |live: &LiveObject| -> Result<SubmittedObject> {
-            let current = &live.object;
-            if meta(current, "resourceVersion") != observed_version {
-                return Err(Error::modified(subject.target()));
-            }
-            let mut object = current.clone();
-            object["status"] = updated["status"].clone();
-            Ok(object.into())
-        };
         let options = server_write_options()?;
-        match registry.guaranteed_update(&subject, ResourceOrSubresource::Status, &options, make).await {
+
+        let written = registry
+            .guaranteed_update(&subject, ResourceOrSubresource::Status, &options, |live: &LiveObject| {
+                if meta(&live.object, "resourceVersion") != observed_version {
+                    return Err(Error::modified(subject.target()));
+                }
+                let mut object = live.object.clone();
+                object["status"] = updated["status"].clone();
+                Ok(object.into())
+            })
+            .await;
+        match written {
             Ok(_) | Err(Error::Conflict { .. } | Error::NotFound(_)) => Ok(()),
             Err(error) => Err(error),
         }

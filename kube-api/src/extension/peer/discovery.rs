@@ -54,11 +54,10 @@ pub(super) fn merge(document: &mut Value, resource: &PeerResource) -> Option<()>
 /// Returns the item of a list with the same `key` as `item`, which is appended if there is none.
 fn find_or_push<'l>(items: &'l mut Value, key: &str, item: Value) -> Option<&'l mut Value> {
     let items = items.as_array_mut()?;
-    let at = items.iter().position(|existing| text(existing, key) == text(&item, key)).unwrap_or(items.len());
-    if at == items.len() {
-        items.push(item);
+    match items.iter().position(|existing| text(existing, key) == text(&item, key)) {
+        Some(index) => items.get_mut(index),
+        None => Some(items.push_mut(item)),
     }
-    items.get_mut(at)
 }
 
 #[cfg(test)]

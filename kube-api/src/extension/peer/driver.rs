@@ -50,16 +50,25 @@ impl PeerSync {
     pub(super) async fn sync(&mut self, registry: &Registry) {
         let addresses = match self.renew(registry).await {
             Ok(addresses) => addresses,
-            Err(error) => return tracing::warn!(%error, "failed to list peer API servers"),
+            Err(error) => {
+                tracing::warn!(%error, "failed to list peer API servers, keeping the known ones");
+                return;
+            }
         };
-        let before = self.proxy.peers();
+
+        // A known peer keeps its connections and its last resources.
+        let known = self.proxy.peers();
         let catalog = registry.catalog();
-        let this = &*self;
-        let peers = addresses.into_iter().map(|address| {
-            let before = before.iter().find(|peer| peer.address == address).cloned();
-            refresh(before.unwrap_or_else(|| this.new_peer(address)), &catalog)
-        });
-        let peers = join_all(peers.collect::<Vec<_>>()).await;
+        let mut refreshes = Vec::new();
+        for address in addresses {
+            let peer = match known.iter().find(|peer| peer.address == address) {
+                Some(peer) => peer.clone(),
+                None => self.new_peer(address),
+            };
+            refreshes.push(refresh(peer, &catalog));
+        }
+
+        let peers = join_all(refreshes).await;
         *self.proxy.peers.write() = Arc::new(peers);
     }
 
@@ -90,26 +99,33 @@ async fn refresh(peer: Peer, local: &ServedApiCatalog) -> Peer {
         backend.fetch_document_as("/api", ACCEPT),
         backend.fetch_document_as("/apis", ACCEPT)
     );
-    let is_missing = |resource: &PeerResource| {
-        local.kinds.find(&resource.group, &resource.version, resource.plural()).is_none()
-            && local.apis.find(&resource.group, &resource.version).is_none()
-    };
     match fetched {
         Ok((core, groups)) => {
-            let resources =
-                [core, groups].iter().flat_map(discovery::builtin_resources).filter(is_missing).collect();
+            let mut resources = discovery::builtin_resources(&core);
+            resources.extend(discovery::builtin_resources(&groups));
+            resources.retain(|resource| !is_served(local, resource));
             Peer { resources, ..peer }
         }
         Err(error) => {
-            tracing::warn!(peer = %peer.address, error, "discovery of a peer API server failed");
+            tracing::warn!(
+                peer = %peer.address,
+                %error,
+                "discovery of a peer API server failed, keeping its last known resources"
+            );
             peer
         }
     }
 }
 
+fn is_served(catalog: &ServedApiCatalog, resource: &PeerResource) -> bool {
+    catalog.kinds.find(&resource.group, &resource.version, resource.plural()).is_some()
+        || catalog.apis.find(&resource.group, &resource.version).is_some()
+}
+
 fn encode_lease(name: &str, address: SocketAddr, generation: i64) -> Vec<u8> {
     let object = json!({
-        "kind": "Endpoints", "apiVersion": "v1",
+        "kind": "Endpoints",
+        "apiVersion": "v1",
         "metadata": {"generation": generation, "labels": {"apiserverIdentity": name}},
         "subsets": [{"addresses": [{"ip": address.ip().to_string()}], "ports": [{"port": address.port()}]}],
     });

@@ -15,7 +15,6 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderName, StatusCode};
 use kube_api_http::request::RequestInfo;
-use kube_api_pki::pki::Identity;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::gates::BehaviorGate;
 use parking_lot::RwLock;
@@ -24,12 +23,11 @@ use prometheus_client::metrics::family::Family;
 use serde_json::{Value, json};
 
 use crate::catalog::ServedApiCatalog;
-use crate::catalog::aggregated::AggregatedApi;
 use crate::catalog::aggregated::remote::{ExtensionServerDialer, RemoteBackend};
+use crate::catalog::aggregated::{AggregatedApi, ProxyClientCertificate};
 use crate::net::egress::EgressType;
 use crate::net::node::TcpConnector;
 use crate::net::outbound::bundle_verifier;
-use crate::net::serve::IdentityFiles;
 use crate::registry::Registry;
 use discovery::PeerResource;
 use driver::PeerSync;
@@ -58,21 +56,24 @@ impl PeerProxy {
     pub(crate) async fn start(
         registry: &Arc<Registry>,
         config: PeerProxyConfig,
-        (identity, identity_files): (Option<Identity>, Option<Arc<IdentityFiles>>),
+        certificate: Option<ProxyClientCertificate>,
     ) -> Result<Arc<Self>> {
-        let invalid = |reason: &str| Error::bad_request(format!("peer proxy: {reason}"));
         if !registry.has_gate(BehaviorGate::UnknownVersionInteroperabilityProxy) {
-            return Err(invalid("the feature gate UnknownVersionInteroperabilityProxy is disabled"));
+            return Err(invalid_config("the feature gate UnknownVersionInteroperabilityProxy is disabled"));
         }
-        if config.ca_pem.is_empty() || (identity.is_none() && identity_files.is_none()) {
-            return Err(invalid("the peers' CA and a proxy client certificate are required"));
+        if config.ca_pem.is_empty() || certificate.is_none() {
+            return Err(invalid_config("the peers' CA and a proxy client certificate are required"));
         }
+        // The client would report an unusable CA only with the first request.
         let ca_bundle = STANDARD.encode(&config.ca_pem);
-        bundle_verifier(&ca_bundle).map_err(|error| invalid(&error.to_string()))?;
+        bundle_verifier(&ca_bundle).map_err(invalid_config)?;
+
+        // Every API server has a certificate for the `kubernetes` Service, whatever its address.
+        let spec = json!({"service": {"namespace": "default", "name": "kubernetes"}, "caBundle": ca_bundle});
         let reader = Arc::downgrade(&registry.reader);
         let connector = Arc::new(TcpConnector(EgressType::ControlPlane));
-        let dialer = ExtensionServerDialer { reader, connector, identity, identity_files };
-        let spec = json!({"service": {"namespace": "default", "name": "kubernetes"}, "caBundle": ca_bundle});
+        let dialer = ExtensionServerDialer { reader, connector, certificate };
+
         let advertised = SocketAddr::new(registry.config.advertise_address, registry.config.advertise_port);
         let proxy = Arc::<Self>::default();
         let mut sync = PeerSync {
@@ -97,16 +98,19 @@ impl PeerProxy {
         info: &RequestInfo,
         headers: &HeaderMap,
     ) -> Option<Arc<AggregatedApi>> {
-        let is_local = || registry.catalog().kinds.find(&info.group, &info.version, &info.resource).is_some();
-        if !info.is_resource || is_local() || headers.contains_key(PEER_PROXIED) {
+        if !info.is_resource {
             return None;
         }
-        let is_requested = |it: &PeerResource| {
-            it.group == info.group && it.version == info.version && it.plural() == info.resource
-        };
+        let is_local = registry.catalog().kinds.find(&info.group, &info.version, &info.resource).is_some();
+        if is_local || headers.contains_key(PEER_PROXIED) {
+            return None;
+        }
+
+        // The smallest of random keys is a uniform choice, which spreads the load.
         let peers = self.peers();
-        let capable = peers.iter().filter(|peer| peer.resources.iter().any(is_requested));
-        capable.min_by_key(|_| registry.random_below(u64::MAX)).map(|peer| Arc::clone(&peer.api))
+        let candidates = peers.iter().filter(|peer| peer.serves(info));
+        let chosen = candidates.min_by_key(|_| registry.random_below(u64::MAX))?;
+        Some(Arc::clone(&chosen.api))
     }
 
     /// Returns the aggregated discovery of `/api` or `/apis` with the peers' resources, or `None` if they add none.
@@ -114,7 +118,10 @@ impl PeerProxy {
         let peers = self.peers();
         let resources = peers.iter().flat_map(|peer| &peer.resources);
         let resources: Vec<_> = resources.filter(|resource| resource.group.is_empty() == is_core).collect();
-        resources.first()?;
+        if resources.is_empty() {
+            return None;
+        }
+
         let mut document = crate::catalog::discovery::aggregated(&local.kinds, &local.apis, is_core);
         for resource in resources {
             discovery::merge(&mut document, resource);
@@ -140,4 +147,18 @@ impl PeerProxy {
             self.requests.clone(),
         );
     }
+}
+
+impl Peer {
+    fn serves(&self, info: &RequestInfo) -> bool {
+        self.resources.iter().any(|resource| {
+            resource.group == info.group
+                && resource.version == info.version
+                && resource.plural() == info.resource
+        })
+    }
+}
+
+fn invalid_config(reason: impl std::fmt::Display) -> Error {
+    Error::bad_request(format!("peer proxy: {reason}"))
 }

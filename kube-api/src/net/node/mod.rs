@@ -33,7 +33,9 @@ use std::net::IpAddr;
 use async_trait::async_trait;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-pub(crate) use address_filter::{is_allowed_proxy_target, resolve_proxy_target, resolve_proxy_targets};
+pub(crate) use address_filter::{
+    ProxyTargetError, is_allowed_proxy_target, resolve_proxy_target, resolve_proxy_targets,
+};
 pub use forward::forward;
 pub(crate) use forward::{KubeletAcceptsWebSockets, NodeBody, strip_identity_headers};
 pub(crate) use proxy::{proxy_request, proxy_request_with};

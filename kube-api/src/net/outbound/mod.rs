@@ -19,7 +19,7 @@ mod target;
 mod tls;
 
 pub(crate) use client::OutboundClient;
-pub(crate) use error::{RequestError, TargetError, TransportError};
+pub(crate) use error::{RequestError, ServiceError, TargetError, TransportError};
 pub(crate) use http1::http1_builder;
 pub(crate) use kubeconfig::KubeconfigMode;
 pub use metrics::ClientRequestRecorder;
@@ -27,4 +27,4 @@ pub(crate) use metrics::{RestClientCollector, WebhookCertificateCollector};
 pub(crate) use pool::ConnectionPool;
 pub(crate) use service::resolve_service;
 pub(crate) use target::OutboundTarget;
-pub(crate) use tls::{bundle_verifier, client_config, client_config_with_verifier};
+pub(crate) use tls::{ClientTlsError, bundle_verifier, client_config, client_config_with_verifier};

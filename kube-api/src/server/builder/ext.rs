@@ -10,6 +10,7 @@ use kube_shared_telemetry::zpages::Flags;
 use tokio::sync::watch;
 
 use super::Builder;
+use crate::catalog::aggregated::ProxyClientCertificate;
 use crate::net::serve::IdentityFiles;
 use crate::policy::auth::AuthorizationMode;
 
@@ -66,7 +67,7 @@ impl BuilderExt for Builder {
     }
 
     fn proxy_client_files(mut self, files: Arc<IdentityFiles>) -> Self {
-        self.proxy_client = (None, Some(files));
+        self.proxy_client = Some(ProxyClientCertificate::Files(files));
         self
     }
 

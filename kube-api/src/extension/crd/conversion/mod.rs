@@ -16,17 +16,16 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use kube_api_kinds::convert::Converter;
-use kube_api_kinds::crd::definition::items;
 use kube_api_kinds::crd::pruning;
-use kube_api_kinds::crd::structural_schema::StructuralSchema;
-use kube_api_kinds::crd::structural_schema::VersionSchemas;
+use kube_api_kinds::crd::structural_schema::{StructuralSchema, VersionSchemas};
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
-use kube_api_schema::object::text;
-use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_schema::object::{list, text};
+use kube_shared_telemetry::trace::Span;
 use serde_json::Value;
 
-use crate::net::outbound::{OutboundClient, OutboundTarget};
+use crate::net::outbound::{OutboundClient, OutboundTarget, RequestError, TargetError};
+use review::ResponseError;
 
 /// The timeout for one conversion webhook request.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -34,15 +33,31 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// within the size limit.
 const MAX_BATCH_OBJECTS: usize = 500;
 const MAX_BATCH_BYTES: usize = 1024 * 1024;
+/// The `ConversionReview` versions that this server can send.
+const REVIEW_VERSIONS: [&str; 2] = ["v1", "v1beta1"];
 
 /// Converts custom resources between versions by calling the CRD's conversion webhook.
 #[derive(Debug)]
 pub(super) struct WebhookConverter {
     crd_name: String,
     schemas: VersionSchemas,
-    /// The `ConversionReview` version sent to the webhook: `v1` or `v1beta1`.
+    /// The first of the webhook's `conversionReviewVersions` that is supported.
     review_version: Option<&'static str>,
-    client: Result<OutboundClient, String>,
+    /// The client, or the error that every call fails with.
+    client: Result<OutboundClient, Arc<TargetError>>,
+}
+
+/// A call of the webhook has failed.
+#[derive(Debug, thiserror::Error)]
+enum CallError {
+    #[error("no supported conversion review versions")]
+    NoReviewVersion,
+    #[error(transparent)]
+    ClientConfig(Arc<TargetError>),
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    Response(#[from] ResponseError),
 }
 
 /// The converter of a CRD, if it has a conversion webhook.
@@ -53,27 +68,30 @@ pub(super) fn webhook(crd: &Value, schemas: &VersionSchemas) -> Option<Arc<dyn C
 impl WebhookConverter {
     /// Creates the converter from `spec.conversion`, or returns `None` if the strategy is not `Webhook`.
     pub(super) fn new(crd: &Value, schemas: &VersionSchemas) -> Option<Self> {
-        let conversion = crd.at("/spec/conversion")?;
+        let conversion = &crd["spec"]["conversion"];
         if text(conversion, "/strategy") != "Webhook" {
             return None;
         }
-        let mut versions = items(conversion, "/webhook/conversionReviewVersions").iter();
-        let supported =
-            |version: &Value| ["v1", "v1beta1"].into_iter().find(|supported| version == supported);
-        let config = conversion.at("/webhook/clientConfig").unwrap_or(&Value::Null);
+
+        let review_version = list(conversion, "/webhook/conversionReviewVersions")
+            .iter()
+            .find_map(|version| REVIEW_VERSIONS.into_iter().find(|supported| version == supported));
+        let client_config = without_blank_ca_bundle(&conversion["webhook"]["clientConfig"]);
         Some(Self {
             crd_name: text(crd, "/metadata/name").to_owned(),
             schemas: schemas.clone(),
-            review_version: versions.find_map(supported),
-            client: OutboundTarget::new(&without_blank_ca_bundle(config))
-                .map(OutboundClient::new)
-                .map_err(|error| error.to_string()),
+            review_version,
+            client: OutboundTarget::new(&client_config).map(OutboundClient::new).map_err(Arc::new),
         })
     }
 
+    /// Returns the schema of a version. `direction` is `from` or `to`, for the error message.
     fn schema(&self, version: &str, direction: &str) -> Result<&StructuralSchema> {
-        let unknown = || format!("request to convert CR {direction} an invalid group/version: {version}");
-        self.schemas.get(version).map(Arc::as_ref).ok_or_else(|| Error::Conversion(unknown()))
+        self.schemas.get(version).map(Arc::as_ref).ok_or_else(|| {
+            Error::Conversion(format!(
+                "request to convert CR {direction} an invalid group/version: {version}"
+            ))
+        })
     }
 
     /// Calls the webhook for one batch of objects, none of which is in `version` yet, and validates the results.
@@ -83,21 +101,26 @@ impl WebhookConverter {
         version: &str,
         lookup: &dyn Lookup,
     ) -> Result<Vec<Value>> {
-        let kind = objects.first().map_or_else(String::new, |object| {
-            format!("{}, Kind={}", text(object, "/apiVersion"), text(object, "/kind"))
-        });
-        let failed = |reason| Error::Conversion(format!("conversion webhook for {kind} failed: {reason}"));
-        let results = self.call_webhook(objects, version, lookup).await.map_err(failed)?;
-        let returned = |what| Error::Conversion(format!("conversion webhook for {kind} returned {what}"));
+        let results = self
+            .call_webhook(objects, version, lookup)
+            .await
+            .map_err(|error| batch_error(objects, &format!("failed: {error}")))?;
         if results.len() != objects.len() {
-            return Err(returned(format!("{} objects, expected {}", results.len(), objects.len())));
+            let outcome = format!("returned {} objects, expected {}", results.len(), objects.len());
+            return Err(batch_error(objects, &outcome));
         }
-        let pairs = objects.iter().zip(results).enumerate();
-        let accepted = pairs.map(|(index, (object, converted))| {
-            let accepted = validate::validate_converted(object, converted, version);
-            accepted.map_err(|error| returned(error.message(index, objects.len())))
-        });
-        accepted.collect()
+
+        let mut accepted = Vec::with_capacity(results.len());
+        for (index, (original, converted)) in objects.iter().zip(results).enumerate() {
+            match validate::validate_converted(original, converted, version) {
+                Ok(converted) => accepted.push(converted),
+                Err(error) => {
+                    let outcome = format!("returned {}", error.message(index, objects.len()));
+                    return Err(batch_error(objects, &outcome));
+                }
+            }
+        }
+        Ok(accepted)
     }
 
     async fn call_webhook(
@@ -105,23 +128,76 @@ impl WebhookConverter {
         objects: &[&Value],
         version: &str,
         lookup: &dyn Lookup,
-    ) -> Result<Vec<Value>, String> {
-        let review = self.review_version.ok_or("no supported conversion review versions")?;
-        let client = self.client.as_ref().map_err(Clone::clone)?;
+    ) -> Result<Vec<Value>, CallError> {
+        let review_version = self.review_version.ok_or(CallError::NoReviewVersion)?;
+        let client = self.client.as_ref().map_err(|error| CallError::ClientConfig(Arc::clone(error)))?;
+
         let uid = uuid::Uuid::new_v4().to_string();
-        let request = review::encode_request(review, &uid, version, objects);
-        let span = kube_shared_telemetry::trace::Span::child("Call conversion webhook")
+        let request = review::encode_request(review_version, &uid, version, objects);
+        let span = Span::child("Call conversion webhook")
             .with("custom-resource-definition", &self.crd_name)
             .with("desired-api-version", version)
             .with_number("object-count", objects.len().try_into().unwrap_or_default())
             .with("UID", &uid);
-        let response = span
-            .instrument(client.post(lookup, request.into(), TIMEOUT))
-            .await
-            .map_err(|error| error.to_string())?;
-        review::status_error(response.status).map_or(Ok(()), Err)?;
-        review::decode_response(review, &uid, &response.body)
+        let response = span.instrument(client.post(lookup, request.into(), TIMEOUT)).await?;
+
+        review::check_status(response.status)?;
+        Ok(review::decode_response(review_version, &uid, &response.body)?)
     }
+}
+
+#[async_trait]
+impl Converter for WebhookConverter {
+    async fn convert(
+        &self,
+        mut objects: Vec<Value>,
+        version: &str,
+        lookup: &dyn Lookup,
+    ) -> Result<Vec<Value>> {
+        let target_schema = self.schema(version, "to")?;
+        for object in &mut objects {
+            let source_schema = self.schema(text(object, "/apiVersion"), "from")?;
+            pruning::prune(source_schema, object);
+            pruning::apply_defaults(source_schema, object);
+        }
+
+        let to_convert: Vec<&Value> =
+            objects.iter().filter(|object| !is_in_version(object, version)).collect();
+        let mut rest = to_convert.as_slice();
+        let mut converted = Vec::with_capacity(to_convert.len());
+        while !rest.is_empty() {
+            let (batch, later) = rest.split_at(batch_len(rest));
+            converted.extend(self.convert_batch(batch, version, lookup).await?);
+            rest = later;
+        }
+
+        // Each batch has one result for each object, in the same order.
+        let originals = objects.iter_mut().filter(|object| !is_in_version(object, version));
+        for (object, result) in originals.zip(converted) {
+            *object = result;
+            pruning::prune(target_schema, object);
+        }
+        Ok(objects)
+    }
+
+    async fn convert_verbatim(&self, object: Value, version: &str, lookup: &dyn Lookup) -> Result<Value> {
+        if is_in_version(&object, version) {
+            return Ok(object);
+        }
+        Ok(self.convert_batch(&[&object], version, lookup).await?.pop().unwrap_or_default())
+    }
+}
+
+fn is_in_version(object: &Value, version: &str) -> bool {
+    text(object, "/apiVersion") == version
+}
+
+/// Builds the error for a batch, which is named after the type of its first object.
+fn batch_error(objects: &[&Value], outcome: &str) -> Error {
+    let kind = objects
+        .first()
+        .map_or_default(|object| format!("{}, Kind={}", text(object, "/apiVersion"), text(object, "/kind")));
+    Error::Conversion(format!("conversion webhook for {kind} {outcome}"))
 }
 
 /// Removes a `caBundle` that contains only whitespace.
@@ -139,49 +215,14 @@ fn without_blank_ca_bundle(config: &Value) -> Value {
 
 /// Returns how many leading objects fit in one request, and at least one.
 fn batch_len(objects: &[&Value]) -> usize {
+    let mut count = 0;
     let mut bytes = 0;
-    let fits = |object: &&&Value| {
+    for object in objects.iter().take(MAX_BATCH_OBJECTS) {
         bytes += object.to_string().len();
-        bytes <= MAX_BATCH_BYTES
-    };
-    objects.iter().take(MAX_BATCH_OBJECTS).take_while(fits).count().max(1)
-}
-
-#[async_trait]
-impl Converter for WebhookConverter {
-    async fn convert(
-        &self,
-        mut objects: Vec<Value>,
-        version: &str,
-        lookup: &dyn Lookup,
-    ) -> Result<Vec<Value>> {
-        let target_schema = self.schema(version, "to")?;
-        for object in &mut objects {
-            let source_schema = self.schema(text(object, "/apiVersion"), "from")?;
-            pruning::prune(source_schema, object);
-            pruning::apply_defaults(source_schema, object);
+        if bytes > MAX_BATCH_BYTES {
+            break;
         }
-        let needs_conversion = |object: &&Value| text(object, "/apiVersion") != version;
-        let to_convert: Vec<&Value> = objects.iter().filter(needs_conversion).collect();
-        let mut rest = to_convert.as_slice();
-        let mut converted = Vec::with_capacity(to_convert.len());
-        while !rest.is_empty() {
-            let (batch, later) = rest.split_at(batch_len(rest));
-            converted.extend(self.convert_batch(batch, version, lookup).await?);
-            rest = later;
-        }
-        let mut converted = converted.into_iter();
-        for object in objects.iter_mut().filter(|object| needs_conversion(&&**object)) {
-            *object = converted.next().unwrap_or_default();
-            pruning::prune(target_schema, object);
-        }
-        Ok(objects)
+        count += 1;
     }
-
-    async fn convert_verbatim(&self, object: Value, version: &str, lookup: &dyn Lookup) -> Result<Value> {
-        if text(&object, "/apiVersion") == version {
-            return Ok(object);
-        }
-        Ok(self.convert_batch(&[&object], version, lookup).await?.pop().unwrap_or_default())
-    }
+    count.max(1)
 }

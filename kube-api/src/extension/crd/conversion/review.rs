@@ -7,54 +7,96 @@ use serde_json::{Value, json};
 
 const GROUP: &str = "apiextensions.k8s.io";
 
-/// Encodes a request to convert `objects` to `version`. Strips `managedFields`, which the webhook does not
-/// need and which is often half of an object.
-pub(super) fn encode_request(review_version: &str, uid: &str, version: &str, objects: &[&Value]) -> String {
-    let strip_managed_fields = |object: &&Value| {
-        let mut object = Value::clone(object);
-        clear_meta(&mut object, "managedFields");
-        object
-    };
-    let objects: Vec<Value> = objects.iter().map(strip_managed_fields).collect();
-    let request = json!({"uid": uid, "desiredAPIVersion": version, "objects": objects});
-    json!({"kind": "ConversionReview", "apiVersion": format!("{GROUP}/{review_version}"), "request": request})
-        .to_string()
+/// A webhook's response is a failure or is malformed. The messages are upstream's, and never include the body
+/// of an HTTP error.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ResponseError {
+    #[error("the server rejected our request for an unknown reason")]
+    BadRequest,
+    #[error("the server could not find the requested resource")]
+    NotFound,
+    #[error("an error on the server (\"unknown\") has prevented the request from succeeding")]
+    ServerError,
+    #[error("the server answered {0}")]
+    UnexpectedStatus(StatusCode),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error(
+        "expected webhook response of apiextensions.k8s.io/v1, Kind=ConversionReview, got {version}, Kind={kind}"
+    )]
+    WrongType { version: String, kind: String },
+    #[error("no response provided")]
+    NoResponse,
+    #[error("expected response.uid={expected:?}, got {received:?}")]
+    WrongUid { expected: String, received: String },
+    /// The conversion failed, and the webhook gave no message.
+    #[error("response.result.status was '{status}', not 'Success'")]
+    Unsuccessful { status: String },
+    /// The conversion failed with the webhook's own message.
+    #[error("{message}")]
+    Failed { message: String },
 }
 
-/// Returns the error message for an unsuccessful HTTP status. The message never includes the response body.
-pub(super) fn status_error(status: StatusCode) -> Option<String> {
-    Some(match status {
-        _ if (StatusCode::OK..=StatusCode::PARTIAL_CONTENT).contains(&status) => return None,
-        StatusCode::BAD_REQUEST => "the server rejected our request for an unknown reason".to_owned(),
-        StatusCode::NOT_FOUND => "the server could not find the requested resource".to_owned(),
-        status if status.is_server_error() => {
-            "an error on the server (\"unknown\") has prevented the request from succeeding".to_owned()
-        }
-        status => format!("the server answered {status}"),
+/// Encodes a request to convert `objects` to `version`.
+pub(super) fn encode_request(review_version: &str, uid: &str, version: &str, objects: &[&Value]) -> String {
+    let objects: Vec<Value> = objects.iter().map(|object| without_managed_fields(object)).collect();
+    let review = json!({
+        "kind": "ConversionReview",
+        "apiVersion": format!("{GROUP}/{review_version}"),
+        "request": {"uid": uid, "desiredAPIVersion": version, "objects": objects},
+    });
+    review.to_string()
+}
+
+/// Strips `managedFields`, which the webhook does not need and which is often half of an object.
+fn without_managed_fields(object: &Value) -> Value {
+    let mut object = object.clone();
+    clear_meta(&mut object, "managedFields");
+    object
+}
+
+/// Fails unless the HTTP status is one from 200 to 206.
+pub(super) fn check_status(status: StatusCode) -> Result<(), ResponseError> {
+    if (StatusCode::OK..=StatusCode::PARTIAL_CONTENT).contains(&status) {
+        return Ok(());
+    }
+    Err(match status {
+        StatusCode::BAD_REQUEST => ResponseError::BadRequest,
+        StatusCode::NOT_FOUND => ResponseError::NotFound,
+        status if status.is_server_error() => ResponseError::ServerError,
+        status => ResponseError::UnexpectedStatus(status),
     })
 }
 
-/// Parses a response into the converted objects, or fails with upstream's error message.
-pub(super) fn decode_response(review_version: &str, uid: &str, body: &[u8]) -> Result<Vec<Value>, String> {
-    let mut parsed = nesting::parse(body).map_err(|error| error.to_string())?;
-    let version = text(&parsed, "/apiVersion");
-    let kind = text(&parsed, "/kind");
+/// Parses a response into the converted objects. Only a `v1` review must repeat its type and the request's UID.
+pub(super) fn decode_response(
+    review_version: &str,
+    uid: &str,
+    body: &[u8],
+) -> Result<Vec<Value>, ResponseError> {
+    let mut review = nesting::parse(body)?;
+    let version = text(&review, "/apiVersion");
+    let kind = text(&review, "/kind");
     if review_version == "v1" && (version != "apiextensions.k8s.io/v1" || kind != "ConversionReview") {
-        let expected = format!("{GROUP}/v1, Kind=ConversionReview");
-        return Err(format!("expected webhook response of {expected}, got {version}, Kind={kind}"));
+        return Err(ResponseError::WrongType { version: version.to_owned(), kind: kind.to_owned() });
     }
-    let response = parsed.get_mut("response").filter(|response| response.is_object());
-    let response = response.ok_or("no response provided")?;
+
+    let Some(response) = review.get_mut("response").filter(|response| response.is_object()) else {
+        return Err(ResponseError::NoResponse);
+    };
     let response_uid = text(response, "/uid");
     if review_version == "v1" && response_uid != uid {
-        return Err(format!("expected response.uid={uid:?}, got {response_uid:?}"));
+        return Err(ResponseError::WrongUid { expected: uid.to_owned(), received: response_uid.to_owned() });
     }
+
     let status = text(response, "/result/status");
-    let message = text(response, "/result/message");
     if status != "Success" {
-        let default_message = format!("response.result.status was '{status}', not 'Success'");
-        return Err(if message.is_empty() { default_message } else { message.to_owned() });
+        return Err(match text(response, "/result/message") {
+            "" => ResponseError::Unsuccessful { status: status.to_owned() },
+            message => ResponseError::Failed { message: message.to_owned() },
+        });
     }
+
     match response.get_mut("convertedObjects").map(Value::take) {
         Some(Value::Array(objects)) => Ok(objects),
         _ => Ok(Vec::new()),

@@ -66,7 +66,7 @@ fn conversion_rejects_wrong_version_identity_or_labels() {
 fn conversion_review_response_is_validated() {
     let decode = |review: &str, response: Value| {
         let body = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "ConversionReview", "response": response});
-        decode_response(review, "u", body.to_string().as_bytes())
+        decode_response(review, "u", body.to_string().as_bytes()).map_err(|error| error.to_string())
     };
     let success = json!({"status": "Success"});
     let valid = json!({"uid": "u", "result": success, "convertedObjects": [{"a": 1}]});
@@ -82,7 +82,7 @@ fn conversion_review_response_is_validated() {
     assert_eq!(decode("v1beta1", json!({"uid": "x", "result": success})), Ok(Vec::new()));
     let other = br#"{"apiVersion": "v1", "kind": "Status"}"#;
     assert_eq!(
-        decode_response("v1", "u", other).unwrap_err(),
+        decode_response("v1", "u", other).unwrap_err().to_string(),
         "expected webhook response of apiextensions.k8s.io/v1, Kind=ConversionReview, got v1, Kind=Status"
     );
 }

@@ -6,7 +6,8 @@ use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{meta, text};
 use serde_json::{Map, Value};
 
-/// The reason why an object returned by a conversion webhook is rejected.
+/// The reason why an object returned by a conversion webhook is rejected. Each variant holds upstream's
+/// validation message.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum ConvertedObjectError {
     /// The `apiVersion` or `kind` is not the requested one.
@@ -38,63 +39,69 @@ pub(super) fn validate_converted(
     mut converted: Value,
     version: &str,
 ) -> Result<Value, ConvertedObjectError> {
-    for (field, expected, received) in [
-        ("groupVersion", version, text(&converted, "/apiVersion")),
-        ("kind", text(original, "/kind"), text(&converted, "/kind")),
-    ] {
-        if expected != received {
-            let reason = format!("invalid {field} (expected {expected}, received {received})");
-            return Err(ConvertedObjectError::Type(reason));
-        }
-    }
-    for (field, key) in [("name", "name"), ("namespace", "namespace"), ("UID", "uid")] {
-        let expected = meta(original, key);
-        let received = meta(&converted, key);
-        if expected != received {
-            return Err(ConvertedObjectError::Identity(format!(
-                "must have the same {field}: {expected} != {received}"
-            )));
-        }
-    }
-    let metadata =
-        restore_metadata(original, converted.get_mut("metadata")).map_err(ConvertedObjectError::Metadata)?;
-    if let Some(converted) = converted.as_object_mut() {
-        converted.insert("metadata".to_owned(), Value::Object(metadata));
-    }
+    check_type("groupVersion", version, text(&converted, "/apiVersion"))?;
+    check_type("kind", text(original, "/kind"), text(&converted, "/kind"))?;
+
+    check_identity("name", meta(original, "name"), meta(&converted, "name"))?;
+    check_identity("namespace", meta(original, "namespace"), meta(&converted, "namespace"))?;
+    check_identity("UID", meta(original, "uid"), meta(&converted, "uid"))?;
+
+    let Some(metadata) = converted.get_mut("metadata") else {
+        return Err(ConvertedObjectError::Metadata("missing metadata in converted object".to_owned()));
+    };
+    *metadata = Value::Object(restore_metadata(original, metadata.take())?);
     Ok(converted)
 }
 
-fn restore_metadata(original: &Value, returned: Option<&mut Value>) -> Result<Map<String, Value>, String> {
-    let returned = match returned {
-        None => return Err("missing metadata in converted object".to_owned()),
-        Some(Value::Object(returned)) => returned,
-        Some(other) => {
-            return Err(format!("invalid metadata of type {} in converted object", go_type(other)));
-        }
+fn check_type(field: &str, expected: &str, received: &str) -> Result<(), ConvertedObjectError> {
+    if expected == received {
+        return Ok(());
+    }
+    Err(ConvertedObjectError::Type(format!("invalid {field} (expected {expected}, received {received})")))
+}
+
+fn check_identity(field: &str, expected: &str, received: &str) -> Result<(), ConvertedObjectError> {
+    if expected == received {
+        return Ok(());
+    }
+    Err(ConvertedObjectError::Identity(format!("must have the same {field}: {expected} != {received}")))
+}
+
+/// Returns the original object's metadata with the labels and annotations that the webhook returned.
+fn restore_metadata(original: &Value, returned: Value) -> Result<Map<String, Value>, ConvertedObjectError> {
+    let Value::Object(mut returned) = returned else {
+        let message = format!("invalid metadata of type {} in converted object", go_type(&returned));
+        return Err(ConvertedObjectError::Metadata(message));
     };
-    let mut metadata = original.get("metadata").and_then(Value::as_object).cloned().unwrap_or_default();
+
+    let mut metadata = original["metadata"].as_object().cloned().unwrap_or_default();
     for key in ["labels", "annotations"] {
-        match returned.remove(key).filter(|values| !values.is_null()) {
-            None => metadata.remove(key),
-            Some(values) => {
-                if metadata.get(key) != Some(&values) {
-                    validate_string_map(key, &values)?;
-                }
-                metadata.insert(key.to_owned(), values)
-            }
-        };
+        let values = returned.remove(key).unwrap_or_default();
+        if values.is_null() {
+            metadata.remove(key);
+            continue;
+        }
+        // The webhook is not to blame for what the object had before.
+        if metadata.get(key) != Some(&values) {
+            validate_string_map(key, &values)?;
+        }
+        metadata.insert(key.to_owned(), values);
     }
     Ok(metadata)
 }
 
-fn validate_string_map(key: &str, values: &Value) -> Result<(), String> {
+/// Validates the labels or the annotations, depending on `key`.
+fn validate_string_map(key: &str, values: &Value) -> Result<(), ConvertedObjectError> {
     let Value::Object(map) = values else {
-        return Err(format!("invalid metadata.{key} of type {} in converted object", go_type(values)));
+        let message = format!("invalid metadata.{key} of type {} in converted object", go_type(values));
+        return Err(ConvertedObjectError::Metadata(message));
     };
     if let Some((name, value)) = map.iter().find(|(_, value)| !value.is_string()) {
         let ty = go_type(value);
-        return Err(format!("metadata.{key}[{name}] must be a string, but is {ty} in converted object"));
+        let message = format!("metadata.{key}[{name}] must be a string, but is {ty} in converted object");
+        return Err(ConvertedObjectError::Metadata(message));
     }
+
     let errors = match key {
         "labels" => validate_labels(Some(values), "metadata.labels"),
         _ => validate_annotations(Some(values), "metadata.annotation"),
@@ -102,7 +109,7 @@ fn validate_string_map(key: &str, values: &Value) -> Result<(), String> {
     let errors: Vec<String> = errors.iter().map(FieldError::to_string).collect();
     match errors.as_slice() {
         [] => Ok(()),
-        [one] => Err(one.clone()),
-        several => Err(format!("[{}]", several.join(", "))),
+        [one] => Err(ConvertedObjectError::Metadata(one.clone())),
+        several => Err(ConvertedObjectError::Metadata(format!("[{}]", several.join(", ")))),
     }
 }
