@@ -38,8 +38,9 @@ pub(crate) async fn start(
         return Ok(());
     }
 
-    let http = listen(spec.http_port, Reason::HttpPortTaken, board, progress).await;
-    let https = listen(spec.https_port, Reason::HttpsPortTaken, board, progress).await;
+    let http = listen(spec.http_port, "--ingress-http-port", Reason::HttpPortTaken, board, progress).await;
+    let https =
+        listen(spec.https_port, "--ingress-https-port", Reason::HttpsPortTaken, board, progress).await;
     let mut ingress = IngressController::new(http, https);
 
     let ports = bound_ports(&ingress);
@@ -132,6 +133,7 @@ fn with_worker_config(mut ingress: IngressController) -> Result<IngressControlle
 /// the cluster from starting.
 async fn listen(
     port: u16,
+    flag: &str,
     fault: Reason,
     board: &HealthBoard,
     progress: &mut Progress,
@@ -148,7 +150,7 @@ async fn listen(
 
     let cause = listener.as_ref().err().map(|error| format!("no Ingresses on port {port}: {error}"));
     if let Some(cause) = &cause {
-        progress.say(&format!("  {cause} (see --ingress-http-port)"));
+        progress.say(&format!("  {cause} (see {flag})"));
     }
 
     board.set_service(fault, cause.is_none());

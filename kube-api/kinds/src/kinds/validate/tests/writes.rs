@@ -31,7 +31,9 @@ fn simulate_write(kind: &Kind, base: &str, verb: &str, patch: &str) -> (Value, V
     if verb == "create" {
         return (old.clone(), kind.validate(&old).iter().map(ToString::to_string).collect());
     }
-    status.iter().for_each(|status| json_patch::merge(&mut old, status));
+    if let Some(status) = &status {
+        json_patch::merge(&mut old, status);
+    }
     let old = patch_and_default(kind, old, "{metadata: {resourceVersion: '1'}}");
     let mut new = patch_and_default(kind, old.clone(), patch);
     let part = ResourceOrSubresource::from_subresource(verb).unwrap_or(ResourceOrSubresource::MainResource);
