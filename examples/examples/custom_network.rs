@@ -29,6 +29,11 @@ struct OfflineNetwork {
     addresses: Mutex<BTreeMap<SandboxId, IpNet>>,
 }
 
+/// Returns the first address of the pod CIDR that no sandbox has.
+fn free_address(pod_cidr: Option<IpNet>, allocated: &BTreeMap<SandboxId, IpNet>) -> Option<IpNet> {
+    pod_cidr?.hosts().map(IpNet::from).find(|address| !allocated.values().any(|used| used == address))
+}
+
 /// Runs `ip address VERB ADDRESS dev lo` in the pod's network namespace.
 async fn ip_address(pod: &PodNetwork, verb: &str, address: IpNet) -> Result<()> {
     let mut command = Command::new("nsenter");
@@ -56,12 +61,16 @@ impl NetworkPlugin for OfflineNetwork {
     }
 
     async fn add(&self, pod: &PodNetwork) -> Result<NetworkStatus> {
-        let (range, mut addresses) = (*self.pod_cidr.lock().await, self.addresses.lock().await);
-        let free = || {
-            range?.hosts().map(IpNet::from).find(|address| !addresses.values().any(|used| used == address))
+        let pod_cidr = *self.pod_cidr.lock().await;
+        let mut addresses = self.addresses.lock().await;
+
+        // A repeated call must return the same address.
+        let address = match addresses.get(&pod.sandbox) {
+            Some(address) => *address,
+            None => {
+                free_address(pod_cidr, &addresses).ok_or_else(|| Error::Failed("no free address".into()))?
+            }
         };
-        let address = addresses.get(&pod.sandbox).copied().or_else(free);
-        let address = address.ok_or_else(|| Error::Failed("no free address".into()))?;
         ip_address(pod, "replace", address).await?;
         addresses.insert(pod.sandbox.clone(), address);
         Ok(NetworkStatus { ips: vec![address], ..NetworkStatus::default() })
@@ -103,9 +112,11 @@ async fn new_netns() -> Option<(Child, String)> {
 }
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<(), &'static str> {
-    let ((_first, one), (_second, two)) =
-        new_netns().await.zip(new_netns().await).ok_or("network namespaces need root")?;
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    // Each namespace lasts only as long as its process.
+    let (_first, one) = new_netns().await.ok_or("network namespaces need root")?;
+    let (_second, two) = new_netns().await.ok_or("network namespaces need root")?;
+
     network_checks().run(&NetworkHarness::new(Arc::new(OfflineNetwork::default()), [one, two])).await;
     println!("the offline network passes the contract suite");
     Ok(())

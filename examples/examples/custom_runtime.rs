@@ -267,7 +267,11 @@ impl ProcessRuntime {
 
     /// Makes the addresses local, or undoes that. A process that listens on all addresses then gets their traffic.
     async fn change_routes(&self, verb: &str, ips: &[IpAddr]) -> Result<()> {
-        for ip in ips.iter().filter(|_| self.adds_routes) {
+        if !self.adds_routes {
+            return Ok(());
+        }
+
+        for ip in ips {
             let mut command = Command::new("ip");
             command.args(["route", verb, "local", &ip.to_string(), "dev", "lo"]);
 
@@ -287,11 +291,15 @@ impl Records {
 
     /// Returns an unused address of each pod CIDR. The first two are left to the network and the node.
     fn free_ips(&self) -> Result<Vec<IpAddr>> {
-        let is_free = |ip: &IpAddr| self.sandboxes.iter().all(|one| !one.ips.contains(ip));
-        let free = self.pod_cidrs.iter().map(|cidr| cidr.hosts().skip(2).find(is_free));
+        let free = self.pod_cidrs.iter().map(|cidr| cidr.hosts().skip(2).find(|ip| self.is_free(ip)));
+        match free.collect::<Option<Vec<_>>>() {
+            Some(ips) if !ips.is_empty() => Ok(ips),
+            _ => Err(failed(format!("no free address in the pod CIDRs {:?}", self.pod_cidrs))),
+        }
+    }
 
-        let ips = free.collect::<Option<Vec<_>>>().filter(|ips| !ips.is_empty());
-        ips.ok_or_else(|| failed(format!("no free address in the pod CIDRs {:?}", self.pod_cidrs)))
+    fn is_free(&self, ip: &IpAddr) -> bool {
+        self.sandboxes.iter().all(|sandbox| !sandbox.ips.contains(ip))
     }
 }
 
@@ -330,8 +338,11 @@ impl Process {
     }
 
     async fn signal_and_wait(&self, signal: Signal) {
-        if let Some(group) = self.read_number("pid").and_then(Pid::from_raw).filter(|_| self.is_running()) {
-            let _just_exited = kill_process_group(group, signal);
+        if let Some(group) = self.read_number("pid").and_then(Pid::from_raw)
+            && self.is_running()
+        {
+            // This fails if the process has just exited.
+            let _ = kill_process_group(group, signal);
         }
         while self.is_running() {
             sleep(POLL_INTERVAL).await;
@@ -344,9 +355,10 @@ impl Process {
 }
 
 fn is_executable(program: &str) -> bool {
-    let can_run = |path: PathBuf| path.metadata().is_ok_and(|file| file.permissions().mode() & 0o111 != 0);
     // Joining an absolute path yields that path.
-    env::split_paths(&env::var_os("PATH").unwrap_or_default()).any(|dir| can_run(dir.join(program)))
+    env::split_paths(&env::var_os("PATH").unwrap_or_default())
+        .filter_map(|dir| dir.join(program).metadata().ok())
+        .any(|file| file.permissions().mode() & 0o111 != 0)
 }
 
 fn open_log(path: &Path) -> io::Result<Stdio> {
@@ -401,7 +413,8 @@ fn machine_config(data_dir: &str) -> MachineConfig {
 
 fn main() -> ExitCode {
     machine::main(|shutdown| async move {
-        match &Vec::from_iter(env::args().skip(1))[..] {
+        let args: Vec<String> = env::args().skip(1).collect();
+        match args.as_slice() {
             [] => run_checks().await,
             [dir] if !dir.starts_with('-') => Ok(machine::run(machine_config(dir), shutdown).await?),
             [dir, flag] if flag == "--clean" => Ok(machine::clean(machine_config(dir)).await.map(drop)?),

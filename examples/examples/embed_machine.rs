@@ -24,14 +24,18 @@ async fn run() -> Result<(), Failure> {
     let version = machine.client().apiserver_version().await?;
     println!("Kubernetes {} is ready", version.git_version);
 
-    let report = machine.health_changes().for_each(async |health| {
-        let reasons = Vec::from_iter(health.conditions.iter().map(|condition| &condition.reason));
-        println!("faults: {reasons:?}");
-    });
     tokio::select! {
-        () = report => {}
+        () = report_health(&machine) => {}
         signal = tokio::signal::ctrl_c() => signal?,
     }
 
     Ok(machine.stop().await?)
+}
+
+async fn report_health(machine: &Machine) {
+    let mut changes = machine.health_changes();
+    while let Some(health) = changes.next().await {
+        let reasons: Vec<_> = health.conditions.iter().map(|condition| &condition.reason).collect();
+        println!("faults: {reasons:?}");
+    }
 }

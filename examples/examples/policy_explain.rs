@@ -51,7 +51,9 @@ fn explain(dump: &str, from: &str, to: &str, port: &str) -> Result<String, Failu
             _ => {}
         }
     }
-    pods.iter().for_each(|pod| policies.set_pod(pod));
+    for pod in &pods {
+        policies.set_pod(pod);
+    }
 
     let (number, protocol) = port.split_once('/').unwrap_or((port, "tcp"));
     let protocol =
@@ -63,10 +65,11 @@ fn explain(dump: &str, from: &str, to: &str, port: &str) -> Result<String, Failu
 /// Resolves `NAMESPACE/POD` to the pod's IP, or parses a literal IP address.
 fn resolve_ip(pods: &[Pod], endpoint: &str) -> Result<IpAddr, Failure> {
     let Some((namespace, name)) = endpoint.split_once('/') else { return Ok(endpoint.parse()?) };
-    let is = |pod: &&Pod| {
-        (pod.metadata.namespace.as_deref(), pod.metadata.name.as_deref()) == (Some(namespace), Some(name))
-    };
-    let pod = pods.iter().find(is).ok_or_else(|| format!("there is no pod {endpoint}"))?;
+    let pod = pods
+        .iter()
+        .filter(|pod| pod.metadata.namespace.as_deref() == Some(namespace))
+        .find(|pod| pod.metadata.name.as_deref() == Some(name))
+        .ok_or_else(|| format!("there is no pod {endpoint}"))?;
     let ip = pod.status.as_ref().and_then(|status| status.pod_ip.as_deref());
     Ok(ip.ok_or_else(|| format!("{endpoint} has no address"))?.parse()?)
 }

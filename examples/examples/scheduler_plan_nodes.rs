@@ -82,14 +82,17 @@ fn estimate(cluster: &mut Simulation, like: &str, max: usize) -> Result<Vec<Stri
     Ok(lines)
 }
 
-fn drain(cluster: &mut Simulation, node: &str) -> Result<Vec<String>, Failure> {
-    let drain = cluster.drain(&[node])?;
-    let line = |placement: &Placement| match &placement.node {
+fn describe_placement(placement: &Placement) -> String {
+    match &placement.node {
         Some(node) => format!("{} -> {node}", placement.pod.key),
         None => format!("{} stays pending: {}", placement.pod.key, placement.message),
-    };
+    }
+}
 
-    let mut lines: Vec<_> = drain.placements.iter().map(line).collect();
+fn drain(cluster: &mut Simulation, node: &str) -> Result<Vec<String>, Failure> {
+    let drain = cluster.drain(&[node])?;
+
+    let mut lines: Vec<_> = drain.placements.iter().map(describe_placement).collect();
     lines.extend(drain.lost.iter().map(|pod| format!("{pod} is not replaced")));
     lines.extend(
         drain.host_paths.iter().chain(&drain.empty_dirs).map(|pod| format!("{pod} loses local data")),

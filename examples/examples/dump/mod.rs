@@ -23,8 +23,12 @@ pub(crate) fn load(path: &Path) -> Result<Simulation, Failure> {
 
 /// Prints an answer, and what the simulation could not model.
 pub(crate) fn print(lines: &[String], simulation: &Simulation) {
-    lines.iter().for_each(|line| println!("{line}"));
-    simulation.warnings().iter().for_each(|warning| println!("warning: {warning}"));
+    for line in lines {
+        println!("{line}");
+    }
+    for warning in simulation.warnings() {
+        println!("warning: {warning}");
+    }
 }
 
 /// A small cluster: a tainted control plane node, two workers with a local disk each, and various kinds of pods.

@@ -51,16 +51,14 @@ struct Args {
     replay: Option<String>,
 }
 
+fn database_manifest(replicas: usize) -> String {
+    let spec = format!("spec: {{replicas: {replicas}}}");
+    format!("{{apiVersion: example.com/v1, kind: Database, metadata: {{name: db}}, {spec}}}")
+}
+
 /// Creates a Database, replaces it with another of the same name, and scales that down in two steps.
 async fn scenario(cluster: &TestCluster) -> Result<(), Failure> {
-    let apply = async |replicas: usize| {
-        let spec = format!("spec: {{replicas: {replicas}}}");
-        cluster
-            .apply(&format!("{{apiVersion: example.com/v1, kind: Database, metadata: {{name: db}}, {spec}}}"))
-            .await
-    };
-
-    apply(1).await?;
+    cluster.apply(&database_manifest(1)).await?;
     cluster.wait_ready::<Database>("db").await?;
 
     Api::<Database>::default_namespaced(cluster.admin()).delete("db", &Default::default()).await?;
@@ -70,11 +68,11 @@ async fn scenario(cluster: &TestCluster) -> Result<(), Failure> {
     cluster.wait_deleted::<ConfigMap>("db").await?;
     cluster.wait_deleted::<Pod>("db-0").await?;
 
-    apply(3).await?;
+    cluster.apply(&database_manifest(3)).await?;
     cluster.wait_ready::<Database>("db").await?;
-    apply(2).await?;
+    cluster.apply(&database_manifest(2)).await?;
     sleep(PAUSE).await;
-    apply(1).await?;
+    cluster.apply(&database_manifest(1)).await?;
     cluster.wait_ready::<Database>("db").await?;
     Ok(())
 }

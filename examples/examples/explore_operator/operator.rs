@@ -55,12 +55,16 @@ pub(crate) async fn run(client: Client, bug: Option<Bug>) {
     if jobs.wait_until_ready().await.is_err() {
         return;
     }
-    let retry = |_, _: &_, _| Action::requeue(Duration::from_secs(5));
+
     Controller::new(Api::<Database>::default_namespaced(client.clone()), config.clone())
         .owns(Api::<Pod>::default_namespaced(client.clone()), config)
-        .run(reconcile, retry, Arc::new(Context { client, jobs, bug }))
+        .run(reconcile, error_policy, Arc::new(Context { client, jobs, bug }))
         .for_each(async |_| ())
         .await;
+}
+
+fn error_policy(_: Arc<Database>, _: &kube::Error, _: Arc<Context>) -> Action {
+    Action::requeue(Duration::from_secs(5))
 }
 
 async fn reconcile(cached: Arc<Database>, context: Arc<Context>) -> Result<Action> {
@@ -72,16 +76,17 @@ async fn reconcile(cached: Arc<Database>, context: Arc<Context>) -> Result<Actio
     };
     let Some(database) = database else { return Ok(Action::await_change()) };
 
-    let context = &context;
-    let handle = |event: Event<Database>| async move {
-        match event {
-            Event::Apply(database) => context.apply(&database).await,
-            Event::Cleanup(database) => context.delete::<PersistentVolumeClaim>(&database.name_any()).await,
-        }
-        .map(|()| Action::requeue(RESYNC_PERIOD))
-    };
-    let result = finalizer(&databases, "example.com/volume", database, handle).await;
-    result.map_err(|error| kube::Error::Service(error.into()))
+    finalizer(&databases, "example.com/volume", database, |event| handle_event(event, &context))
+        .await
+        .map_err(|error| kube::Error::Service(error.into()))
+}
+
+async fn handle_event(event: Event<Database>, context: &Context) -> Result<Action> {
+    match event {
+        Event::Apply(database) => context.apply(&database).await?,
+        Event::Cleanup(database) => context.delete::<PersistentVolumeClaim>(&database.name_any()).await?,
+    }
+    Ok(Action::requeue(RESYNC_PERIOD))
 }
 
 /// A built-in namespaced kind, or `Database`.
@@ -146,7 +151,7 @@ impl Context {
     /// Creates and deletes pods, and returns whether all replicas are running.
     async fn scale(&self, database: &Database) -> Result<bool> {
         let pod_name = |ordinal: usize| format!("{}-{ordinal}", database.name_any());
-        let desired = Vec::from_iter((0..database.spec.replicas).map(pod_name));
+        let desired: Vec<String> = (0..database.spec.replicas).map(pod_name).collect();
         let pods = self.api::<Pod>().list(&ListParams::default()).await?.items;
         let (current, surplus): (Vec<_>, Vec<_>) = pods
             .iter()

@@ -34,14 +34,14 @@ impl FakeNetwork {
 impl FakeNetworkState {
     /// Returns the first free address in a CIDR, skipping the network and gateway addresses.
     fn first_free_address(&self, range: &IpNet) -> Result<IpAddr> {
-        let is_allocated = |address: &IpAddr| {
-            self.added.values().any(|status| status.ips.iter().any(|ip| ip.addr() == *address))
-        };
-        let mut hosts = range.hosts().filter(|host| *host != range.network());
+        let hosts = range.hosts().filter(|host| *host != range.network());
         // The first host address is reserved for the gateway.
-        hosts.next();
-        let free = hosts.find(|host| !is_allocated(host));
+        let free = hosts.skip(1).find(|host| !self.is_allocated(*host));
         free.ok_or_else(|| Error::Failed(format!("no free address in {range}")))
+    }
+
+    fn is_allocated(&self, address: IpAddr) -> bool {
+        self.added.values().flat_map(|status| &status.ips).any(|ip| ip.addr() == address)
     }
 }
 
@@ -73,19 +73,20 @@ impl NetworkPlugin for FakeNetwork {
     }
 
     async fn check(&self, pod: &PodNetwork) -> Result<()> {
-        match self.state.lock().added.contains_key(&pod.sandbox) {
-            true => Ok(()),
-            false => Err(Error::Failed(format!("sandbox {} has no network", pod.sandbox))),
+        if !self.state.lock().added.contains_key(&pod.sandbox) {
+            return Err(Error::Failed(format!("sandbox {} has no network", pod.sandbox)));
         }
+        Ok(())
     }
 
     async fn ready(&self) -> Result<NetworkReady> {
-        let ready = !self.state.lock().pod_cidrs.is_empty();
-        let unless_ready = |text: &str| if ready { String::new() } else { text.to_owned() };
-        Ok(NetworkReady {
-            ready,
-            reason: unless_ready("NoPodCIDR"),
-            message: unless_ready("there is no pod range yet"),
-        })
+        if self.state.lock().pod_cidrs.is_empty() {
+            return Ok(NetworkReady {
+                ready: false,
+                reason: "NoPodCIDR".to_owned(),
+                message: "there is no pod range yet".to_owned(),
+            });
+        }
+        Ok(NetworkReady { ready: true, ..NetworkReady::default() })
     }
 }

@@ -86,26 +86,25 @@ impl StoragePlugin for FakeStorage {
         if !state.staged.contains(&request.volume.id) {
             return Err(Error::Conflict(format!("volume {:?} is not staged", request.volume.id)));
         }
-        match std::os::unix::fs::symlink(volume, target) {
-            Err(error) if error.kind() != ErrorKind::AlreadyExists => {
-                return Err(Error::io(format!("publish at {}", target.display()))(error));
-            }
-            _ => {}
+
+        // The call is idempotent, so the link may be there already.
+        if let Err(error) = std::os::unix::fs::symlink(volume, target)
+            && error.kind() != ErrorKind::AlreadyExists
+        {
+            return Err(Error::io(format!("publish at {}", target.display()))(error));
         }
         state.published.insert(target.clone(), request.volume.id.clone());
         Ok(())
     }
 
     async fn unpublish(&self, _: &VolumeRef, target_path: &Path) -> Result<()> {
-        match std::fs::remove_file(target_path) {
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                Err(Error::io(format!("remove {}", target_path.display()))(error))
-            }
-            _ => {
-                self.state.lock().published.remove(target_path);
-                Ok(())
-            }
+        if let Err(error) = std::fs::remove_file(target_path)
+            && error.kind() != ErrorKind::NotFound
+        {
+            return Err(Error::io(format!("remove {}", target_path.display()))(error));
         }
+        self.state.lock().published.remove(target_path);
+        Ok(())
     }
 
     async fn stats(&self, volume: &VolumeRef, path: &Path) -> Result<VolumeStats> {

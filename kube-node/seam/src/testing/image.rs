@@ -31,9 +31,12 @@ async fn check_lookup_by_all_names(images: &dyn ImageService, image: &str) -> Im
     assert!(status.repo_tags.iter().any(|tag| tag == image), "`repo_tags` has the name {image}: {status:?}");
     assert!(status.size > 0, "an image has a size: {status:?}");
 
-    let library = image.strip_circumfix("docker.io/library/", ":latest");
-    let short = library.map(|name| [name.to_owned(), format!("{name}:latest"), format!("docker.io/{name}")]);
-    for name in short.into_iter().flatten().chain([status.id.clone()]) {
+    let mut aliases = match image.strip_circumfix("docker.io/library/", ":latest") {
+        Some(name) => vec![name.to_owned(), format!("{name}:latest"), format!("docker.io/{name}")],
+        None => Vec::new(),
+    };
+    aliases.push(status.id.clone());
+    for name in aliases {
         assert_eq!(look_up(images, &name).await.as_ref(), Some(&status), "the image is also found as {name}");
     }
     assert_eq!(count_listed(images, &status.id).await, 1, "an image is listed once");
@@ -44,8 +47,8 @@ async fn check_absent_image_not_found(images: &dyn ImageService) {
     assert_eq!(look_up(images, ABSENT_IMAGE).await, None, "an absent image has no status");
 
     let rule = "a pull from an unreachable registry fails with `Failed` or `Unavailable`";
-    let is_expected = |error: &Error| matches!(error, Error::Failed(_) | Error::Unavailable { .. });
-    images.pull(ABSENT_IMAGE, None).fails(rule, is_expected).await;
+    let pull = images.pull(ABSENT_IMAGE, None);
+    pull.fails(rule, |error| matches!(error, Error::Failed(_) | Error::Unavailable { .. })).await;
     images.remove(ABSENT_IMAGE).succeeds("removing an absent image succeeds").await;
 }
 

@@ -34,26 +34,28 @@ impl std::fmt::Debug for NetworkHarness {
 impl NetworkHarness {
     /// Creates a harness with the default pod CIDRs.
     pub fn new(plugin: Arc<dyn NetworkPlugin>, namespaces: [impl Into<PathBuf>; 2]) -> Self {
-        let range = |octet| IpNet::V4(ipnet::Ipv4Net::new_assert([10, octet, 0, 0].into(), 24));
-        Self { plugin, namespaces: namespaces.map(Into::into), range: range(98), next_range: range(97) }
+        Self {
+            plugin,
+            namespaces: namespaces.map(Into::into),
+            range: IpNet::new_assert(std::net::IpAddr::from([10, 98, 0, 0]), 24),
+            next_range: IpNet::new_assert(std::net::IpAddr::from([10, 97, 0, 0]), 24),
+        }
     }
 
     fn pods(&self) -> [PodNetwork; 2] {
-        let pod = |index: usize| {
-            let name = format!("conformance-{index}");
-            PodNetwork {
-                pod: PodRef {
-                    namespace: "conformance".into(),
-                    name: name.clone(),
-                    uid: format!("uid-{index}"),
-                },
-                sandbox: SandboxId(name),
-                netns: self.namespaces[index].clone(),
-                interface: "eth0".into(),
-                ..PodNetwork::default()
-            }
-        };
-        [pod(0), pod(1)]
+        [self.pod(0), self.pod(1)]
+    }
+
+    /// Returns the test pod in the network namespace with this index.
+    fn pod(&self, index: usize) -> PodNetwork {
+        let name = format!("conformance-{index}");
+        PodNetwork {
+            pod: PodRef { namespace: "conformance".into(), name: name.clone(), uid: format!("uid-{index}") },
+            sandbox: SandboxId(name),
+            netns: self.namespaces[index].clone(),
+            interface: "eth0".into(),
+            ..PodNetwork::default()
+        }
     }
 
     /// Configures the plugin and returns two test pods.
@@ -76,6 +78,7 @@ impl NetworkHarness {
 
     async fn remove_all(&self) {
         for pod in &self.pods() {
+            // The second call checks idempotency.
             self.remove(pod).await;
             self.remove(pod).await;
             self.plugin

@@ -65,6 +65,14 @@ pub(super) fn is_failed(error: &Error) -> bool {
     matches!(error, Error::Failed(_))
 }
 
+pub(super) fn is_invalid(error: &Error) -> bool {
+    matches!(error, Error::Invalid(_))
+}
+
 pub(super) fn is_not_found(error: &Error) -> bool {
     matches!(error, Error::NotFound { .. })
+}
+
+pub(super) fn is_unsupported(error: &Error) -> bool {
+    matches!(error, Error::Unsupported(_))
 }

@@ -115,7 +115,8 @@ impl StorageHarness {
     /// Removes the suite's file, and unpublishes and unstages the volume.
     async fn tear_down(&self) {
         for pod in PODS {
-            let _absent_or_read_only = fs::remove_file(self.target_path(pod).join(FILE));
+            // The file may be absent, or this pod's mount read-only.
+            let _ = fs::remove_file(self.target_path(pod).join(FILE));
             self.unpublish(pod).await;
         }
         self.unstage().await;

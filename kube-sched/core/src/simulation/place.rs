@@ -157,8 +157,7 @@ impl Simulation {
     /// Tries each queued pod and each victim's replacement once, and returns whether the cluster has changed.
     fn place_each(&mut self, moves: &mut Moves) -> bool {
         let Moves { queue, placements: results, deleted } = moves;
-        let order = |pod: &Arc<PodInfo>| (Reverse(pod.priority), pod.created);
-        queue.sort_by_key(order);
+        queue.sort_by_key(|pod| (Reverse(pod.priority), pod.created));
         // Pods that arrive one by one never meet in the scheduler's queue.
         self.shuffle(queue);
 

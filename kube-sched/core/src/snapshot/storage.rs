@@ -269,8 +269,9 @@ impl Storage {
     /// Returns the name of the newest default StorageClass; ties go to the first name.
     fn default_class(&self) -> Option<&str> {
         let defaults = self.classes.iter().filter(|(_, class)| is_default_class(class));
-        let created = |class: &StorageClass| class.metadata.creation_timestamp.as_ref().map(|time| time.0);
-        defaults.map(|(name, class)| (Reverse(created(class)), name.as_str())).min().map(|(_, name)| name)
+        defaults
+            .min_by_key(|&(name, class)| (Reverse(&class.metadata.creation_timestamp), name))
+            .map(|(name, _)| name.as_str())
     }
 
     /// Removes a StorageClass.

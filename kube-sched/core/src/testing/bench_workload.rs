@@ -220,8 +220,8 @@ impl BenchWorkload {
     /// The names of the namespaces besides `default`, and their labels.
     #[must_use]
     pub fn namespaces(&self) -> Vec<(String, BTreeMap<String, String>)> {
-        let labels = || [("team".to_owned(), "devops".to_owned())].into();
-        (0..self.namespaces).map(|number| (format!("ns-{number}"), labels())).collect()
+        let labels = BTreeMap::from([("team".to_owned(), "devops".to_owned())]);
+        (0..self.namespaces).map(|number| (format!("ns-{number}"), labels.clone())).collect()
     }
 
     /// Generates the pods that exist before the measurement. They all fit without preemption.

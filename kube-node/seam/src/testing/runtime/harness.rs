@@ -1,6 +1,9 @@
+//! The runtime under test, and the calls to it that many checks share.
+
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::testing::rule::{Call, wait_until};
 use crate::{
@@ -9,6 +12,9 @@ use crate::{
 };
 
 const NAMESPACE: &str = "conformance";
+
+/// The exit code of a process that was ended by `SIGKILL`.
+pub(super) const KILLED_EXIT_CODE: i32 = 137;
 
 /// The image and command of a test container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -61,11 +67,7 @@ impl RuntimeHarness {
     /// Creates a harness whose workloads are shell scripts. `shell` is the executable and the arguments
     /// before `-c`; `image` must provide that shell, `cat` and `sleep`.
     pub fn with_shell(runtime: Arc<dyn Runtime>, image: &str, shell: &[&str], logs: PathBuf) -> Self {
-        let command = |script: &str| {
-            let args = shell.iter().copied().chain(["-c", script]);
-            args.map(str::to_owned).collect::<Vec<_>>()
-        };
-        let workload = |script: &str| Workload { image: image.to_owned(), command: command(script) };
+        let workload = |script| Workload { image: image.to_owned(), command: shell_command(shell, script) };
         Self {
             runtime,
             logs,
@@ -75,9 +77,9 @@ impl RuntimeHarness {
             exits: workload("echo up; exit 3"),
             echoes: workload("while read line; do echo \"$line\"; done; while :; do sleep 1; done"),
             broken: Workload { image: image.to_owned(), command: vec!["/no/such/program".to_owned()] },
-            cat: command("cat"),
-            fails: command("echo out; echo err >&2; exit 5"),
-            lasts: command("sleep 1000"),
+            cat: shell_command(shell, "cat"),
+            fails: shell_command(shell, "echo out; echo err >&2; exit 5"),
+            lasts: shell_command(shell, "sleep 1000"),
             ends_input: true,
         }
     }
@@ -108,37 +110,49 @@ impl RuntimeHarness {
 
     /// Removes the sandboxes that a failed check has left behind.
     pub(super) async fn remove_all(&self) {
-        let sandboxes = self
-            .runtime
-            .sandboxes(&SandboxFilter::default())
-            .succeeds("`sandboxes` succeeds with any filter")
-            .await;
-        for sandbox in sandboxes.iter().filter(|sandbox| sandbox.pod.namespace == NAMESPACE) {
-            self.runtime
-                .remove_sandbox(&sandbox.id)
-                .succeeds("`remove_sandbox` succeeds, and is idempotent")
-                .await;
+        for sandbox in self.sandboxes(&SandboxFilter::default()).await {
+            if sandbox.pod.namespace == NAMESPACE {
+                self.remove_sandbox(&sandbox.id).await;
+            }
         }
     }
 
     /// Asserts that the runtime has no sandboxes or containers left.
     pub(super) async fn assert_empty(&self) {
-        assert_eq!(
-            self.runtime
-                .sandboxes(&SandboxFilter::default())
-                .succeeds("`sandboxes` succeeds with any filter")
-                .await,
-            [],
-            "no sandbox is left behind"
-        );
-        assert_eq!(
-            self.runtime
-                .containers(&ContainerFilter::default())
-                .succeeds("`containers` succeeds with any filter")
-                .await,
-            [],
-            "no container is left behind"
-        );
+        assert_eq!(self.sandboxes(&SandboxFilter::default()).await, [], "no sandbox is left behind");
+        assert_eq!(self.containers(&ContainerFilter::default()).await, [], "no container is left behind");
+    }
+}
+
+// These call the runtime's method of the same name, and panic with the broken rule if it fails.
+impl RuntimeHarness {
+    pub(super) async fn sandboxes(&self, filter: &SandboxFilter) -> Vec<SandboxStatus> {
+        self.runtime.sandboxes(filter).succeeds("`sandboxes` succeeds with any filter").await
+    }
+
+    pub(super) async fn stop_sandbox(&self, id: &SandboxId) {
+        self.runtime.stop_sandbox(id).succeeds("`stop_sandbox` succeeds, and is idempotent").await;
+    }
+
+    pub(super) async fn remove_sandbox(&self, id: &SandboxId) {
+        self.runtime.remove_sandbox(id).succeeds("`remove_sandbox` succeeds, and is idempotent").await;
+    }
+
+    pub(super) async fn containers(&self, filter: &ContainerFilter) -> Vec<ContainerStatus> {
+        self.runtime.containers(filter).succeeds("`containers` succeeds with any filter").await
+    }
+
+    pub(super) async fn start_container(&self, id: &ContainerId) {
+        self.runtime.start_container(id).succeeds("`start_container` starts a created container").await;
+    }
+
+    pub(super) async fn stop_container(&self, id: &ContainerId, grace: Duration) {
+        let stop = self.runtime.stop_container(id, grace, None);
+        stop.succeeds("`stop_container` succeeds, and is idempotent").await;
+    }
+
+    pub(super) async fn remove_container(&self, id: &ContainerId) {
+        self.runtime.remove_container(id).succeeds("`remove_container` succeeds, and is idempotent").await;
     }
 }
 
@@ -152,7 +166,7 @@ pub(super) struct TestPod<'a> {
 impl TestPod<'_> {
     pub(super) async fn status(&self) -> Option<SandboxStatus> {
         let filter = SandboxFilter { id: Some(self.id.clone()), ..SandboxFilter::default() };
-        self.harness.runtime.sandboxes(&filter).succeeds("`sandboxes` succeeds with any filter").await.pop()
+        self.harness.sandboxes(&filter).await.pop()
     }
 
     pub(super) async fn ips(&self) -> Vec<IpAddr> {
@@ -161,16 +175,13 @@ impl TestPod<'_> {
 
     /// Returns the configuration for a container that runs `workload`.
     pub(super) async fn config(&self, name: &str, workload: &Workload) -> ContainerConfig {
-        let image = self
-            .harness
-            .runtime
-            .images()
-            .status(&workload.image)
-            .succeeds("`ImageService::status` succeeds")
-            .await;
+        let images = self.harness.runtime.images();
+        let image = images.status(&workload.image).succeeds("`ImageService::status` succeeds").await;
+        let image = image.unwrap_or_else(|| panic!("the suite needs the image {}", workload.image));
+
         let mut config = ContainerConfig {
             name: name.into(),
-            image: image.unwrap_or_else(|| panic!("the suite needs the image {}", workload.image)).id,
+            image: image.id,
             user_image: workload.image.clone(),
             command: workload.command.clone(),
             log_path: format!("{name}/0.log").into(),
@@ -184,20 +195,18 @@ impl TestPod<'_> {
 
     pub(super) async fn create(&self, name: &str, workload: &Workload) -> ContainerId {
         let config = self.config(name, workload).await;
-        self.harness
-            .runtime
-            .create_container(&self.id, &config, &self.config)
-            .succeeds("`create_container` succeeds in a ready sandbox")
-            .await
+        self.create_with(&config).await
     }
 
+    pub(super) async fn create_with(&self, config: &ContainerConfig) -> ContainerId {
+        let create = self.harness.runtime.create_container(&self.id, config, &self.config);
+        create.succeeds("`create_container` succeeds in a ready sandbox").await
+    }
+
+    /// Creates and starts a container.
     pub(super) async fn run(&self, name: &str, workload: &Workload) -> ContainerId {
         let id = self.create(name, workload).await;
-        self.harness
-            .runtime
-            .start_container(&id)
-            .succeeds("`start_container` starts a created container")
-            .await;
+        self.harness.start_container(&id).await;
         id
     }
 
@@ -205,48 +214,43 @@ impl TestPod<'_> {
     pub(super) async fn run_until_up(&self, name: &str, workload: &Workload) -> ContainerId {
         let id = self.run(name, workload).await;
         let log = self.container(&id).await.log_path;
-        let is_up = || async { std::fs::read_to_string(&log).unwrap_or_default().contains(" stdout F up\n") };
-        wait_until(&format!("output is logged as `TIME stdout F up` in {}", log.display()), is_up).await;
+
+        let rule = format!("output is logged as `TIME stdout F up` in {}", log.display());
+        wait_until(&rule, || async {
+            std::fs::read_to_string(&log).is_ok_and(|text| text.contains(" stdout F up\n"))
+        })
+        .await;
         id
     }
 
     /// Returns whether `create_container` also starts the container, as in a runtime that keeps the default
-    /// `start_container`. Only that default accepts a container that does not exist.
+    /// `start_container`.
     pub(super) async fn starts_on_create(&self) -> bool {
-        if self
-            .harness
-            .runtime
-            .start_container(&ContainerId("none".into()))
-            .in_time("`start_container` returns")
-            .await
-            .is_err()
-        {
+        // Only that default accepts a container that does not exist.
+        let unknown = ContainerId("none".into());
+        let started =
+            self.harness.runtime.start_container(&unknown).in_time("`start_container` returns").await;
+        if started.is_err() {
             return false;
         }
+
         let id = self.create("unstarted", &self.harness.polite).await;
         let state = self.container(&id).await.state;
-        self.harness
-            .runtime
-            .remove_container(&id)
-            .succeeds("`remove_container` succeeds, and is idempotent")
-            .await;
+        self.harness.remove_container(&id).await;
         state == ContainerState::Running
     }
 
+    /// Returns a filter that matches this pod's containers.
+    pub(super) fn container_filter(&self) -> ContainerFilter {
+        ContainerFilter { sandbox: Some(self.id.clone()), ..ContainerFilter::default() }
+    }
+
     pub(super) async fn containers(&self) -> Vec<ContainerStatus> {
-        let filter = ContainerFilter { sandbox: Some(self.id.clone()), ..ContainerFilter::default() };
-        self.harness.runtime.containers(&filter).succeeds("`containers` succeeds with any filter").await
+        self.harness.containers(&self.container_filter()).await
     }
 
     pub(super) async fn container(&self, id: &ContainerId) -> ContainerStatus {
-        let filter = ContainerFilter::by_id(id.clone());
-        let found = self
-            .harness
-            .runtime
-            .containers(&filter)
-            .succeeds("`containers` succeeds with any filter")
-            .await
-            .pop();
+        let found = self.harness.containers(&ContainerFilter::by_id(id.clone())).await.pop();
         found.unwrap_or_else(|| panic!("a container is listed until it is removed: {id}"))
     }
 
@@ -259,13 +263,15 @@ impl TestPod<'_> {
         self.container(id).await
     }
 
+    /// Removes the sandbox, and checks that it is gone with its containers.
     pub(super) async fn remove(self) {
-        self.harness
-            .runtime
-            .remove_sandbox(&self.id)
-            .succeeds("`remove_sandbox` succeeds, and is idempotent")
-            .await;
+        self.harness.remove_sandbox(&self.id).await;
         assert_eq!(self.status().await, None, "a removed sandbox is not listed");
         assert_eq!(self.containers().await, [], "`remove_sandbox` removes the sandbox's containers");
     }
+}
+
+/// Returns the command that runs `script` in `shell`.
+fn shell_command(shell: &[&str], script: &str) -> Vec<String> {
+    shell.iter().copied().chain(["-c", script]).map(str::to_owned).collect()
 }

@@ -1,6 +1,8 @@
+//! Checks of running, listing, stopping and removing pod sandboxes.
+
 use super::harness::RuntimeHarness;
-use crate::testing::rule::Call;
-use crate::{ContainerState, Error, SandboxConfig, SandboxFilter, SandboxId, SandboxState};
+use crate::testing::rule::{Call, is_invalid};
+use crate::{ContainerState, SandboxConfig, SandboxFilter, SandboxId, SandboxState};
 
 pub(super) async fn the_runtime_is_ready(harness: &RuntimeHarness) {
     let info = harness.runtime.info().succeeds("`info` succeeds").await;
@@ -20,29 +22,26 @@ pub(super) async fn are_listed_as_made(harness: &RuntimeHarness) {
     assert_eq!(status.labels, pod.config.labels, "labels are returned unchanged");
     assert_eq!(status.annotations, pod.config.annotations, "annotations are returned unchanged");
     assert!(!status.ips.is_empty(), "a ready sandbox has its addresses: {status:?}");
-    let second = SandboxConfig { attempt: 1, ..pod.config.clone() };
-    let second = harness.runtime.run_sandbox(&second).succeeds("`run_sandbox` succeeds").await;
+
+    let next_attempt = SandboxConfig { attempt: 1, ..pod.config.clone() };
+    let second = harness.runtime.run_sandbox(&next_attempt).succeeds("`run_sandbox` succeeds").await;
     assert_ne!(second, pod.id, "two calls make two sandboxes");
-    let of_pod = SandboxFilter::of_pod(pod.config.pod.uid.clone());
-    let mut listed =
-        harness.runtime.sandboxes(&of_pod).succeeds("`sandboxes` succeeds with any filter").await;
+
+    let mut listed = harness.sandboxes(&SandboxFilter::of_pod(pod.config.pod.uid.clone())).await;
     listed.sort_by_key(|status| status.attempt);
-    assert_eq!(
-        listed.iter().map(|status| status.attempt).collect::<Vec<_>>(),
-        [0, 1],
-        "each attempt is listed"
-    );
+    let attempts: Vec<_> = listed.iter().map(|status| status.attempt).collect();
+    assert_eq!(attempts, [0, 1], "each attempt is listed");
     assert!(listed[0].ips.iter().all(|ip| !listed[1].ips.contains(ip)), "addresses are unique: {listed:?}");
-    harness.runtime.remove_sandbox(&second).succeeds("`remove_sandbox` succeeds, and is idempotent").await;
+
+    harness.remove_sandbox(&second).await;
     pod.remove().await;
 }
 
 pub(super) async fn are_selected(harness: &RuntimeHarness) {
     let ready = harness.run_pod("ready").await;
     let stopped = harness.run_pod("stopped").await;
-    harness.runtime.stop_sandbox(&stopped.id).succeeds("`stop_sandbox` succeeds, and is idempotent").await;
-    let in_state = |state| SandboxFilter { state: Some(state), ..SandboxFilter::default() };
-    let by_id = |id: &SandboxId| SandboxFilter { id: Some(id.clone()), ..SandboxFilter::default() };
+    harness.stop_sandbox(&stopped.id).await;
+
     let no_match = SandboxFilter { id: Some(ready.id.clone()), ..in_state(SandboxState::NotReady) };
     let cases = [
         (SandboxFilter::default(), vec![&ready.id, &stopped.id]),
@@ -54,9 +53,9 @@ pub(super) async fn are_selected(harness: &RuntimeHarness) {
         (in_state(SandboxState::NotReady), vec![&stopped.id]),
         (no_match, vec![]),
     ];
+
     for (filter, mut expected) in cases {
-        let listed =
-            harness.runtime.sandboxes(&filter).succeeds("`sandboxes` succeeds with any filter").await;
+        let listed = harness.sandboxes(&filter).await;
         let mut ids: Vec<_> = listed.iter().map(|status| &status.id).collect();
         ids.sort();
         expected.sort();
@@ -68,37 +67,38 @@ pub(super) async fn are_selected(harness: &RuntimeHarness) {
 
 pub(super) async fn unknown_handlers_are_invalid(harness: &RuntimeHarness) {
     let config = SandboxConfig { runtime_handler: "no-such-handler".into(), ..harness.pod_config("handler") };
-    let is_invalid = |error: &Error| matches!(error, Error::Invalid(_));
     harness.runtime.run_sandbox(&config).fails("an unknown handler is `Invalid`", is_invalid).await;
     harness.assert_empty().await;
 }
 
 pub(super) async fn take_their_containers_along(harness: &RuntimeHarness) {
-    let runtime = &harness.runtime;
     let pod = harness.run_pod("whole").await;
-    let running = pod.run_until_up("running", &harness.polite).await;
+    let container = pod.run_until_up("running", &harness.polite).await;
+
+    // The second round of each loop checks idempotency.
     for _ in 0..2 {
-        runtime.stop_sandbox(&pod.id).succeeds("`stop_sandbox` succeeds, and is idempotent").await;
+        harness.stop_sandbox(&pod.id).await;
         let status = pod.status().await.expect("a stopped sandbox stays listed");
         assert_eq!(status.state, SandboxState::NotReady, "a stopped sandbox is not ready");
-        assert_eq!(
-            pod.container(&running).await.state,
-            ContainerState::Exited,
-            "`stop_sandbox` kills the containers"
-        );
+        let state = pod.container(&container).await.state;
+        assert_eq!(state, ContainerState::Exited, "`stop_sandbox` kills the containers");
     }
-    let log = pod.container(&running).await.log_path;
+
+    let log = pod.container(&container).await.log_path;
     for _ in 0..2 {
-        runtime.remove_sandbox(&pod.id).succeeds("`remove_sandbox` succeeds, and is idempotent").await;
+        harness.remove_sandbox(&pod.id).await;
     }
     assert!(log.exists(), "`remove_sandbox` keeps the log files");
     pod.remove().await;
+
+    // A sandbox can also be removed without being stopped first.
     let running = harness.run_pod("whole").await;
     running.run("running", &harness.deaf).await;
     running.remove().await;
+
     let unknown = SandboxId("none".into());
-    runtime.stop_sandbox(&unknown).succeeds("`stop_sandbox` succeeds, and is idempotent").await;
-    runtime.remove_sandbox(&unknown).succeeds("`remove_sandbox` succeeds, and is idempotent").await;
+    harness.stop_sandbox(&unknown).await;
+    harness.remove_sandbox(&unknown).await;
 }
 
 pub(super) async fn run_side_by_side(harness: &RuntimeHarness) {
@@ -130,6 +130,14 @@ pub(super) async fn run_with_claimed_handlers(harness: &RuntimeHarness) {
         let rule = format!("the claimed handler {runtime_handler:?} runs a sandbox");
         let config = SandboxConfig { runtime_handler, ..harness.pod_config("claimed") };
         let id = harness.runtime.run_sandbox(&config).succeeds(&rule).await;
-        harness.runtime.remove_sandbox(&id).succeeds("`remove_sandbox` succeeds, and is idempotent").await;
+        harness.remove_sandbox(&id).await;
     }
+}
+
+fn in_state(state: SandboxState) -> SandboxFilter {
+    SandboxFilter { state: Some(state), ..SandboxFilter::default() }
+}
+
+fn by_id(id: &SandboxId) -> SandboxFilter {
+    SandboxFilter { id: Some(id.clone()), ..SandboxFilter::default() }
 }

@@ -1,9 +1,11 @@
+//! Checks of `exec`, `attach` and `port_forward`, all of which a runtime may leave unsupported.
+
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::harness::{RuntimeHarness, TestPod};
-use crate::testing::rule::{Call, WAIT_TIMEOUT, is_conflict, is_not_found};
+use super::harness::{KILLED_EXIT_CODE, RuntimeHarness, TestPod};
+use crate::testing::rule::{Call, WAIT_TIMEOUT, is_conflict, is_not_found, is_unsupported};
 use crate::{
     ContainerConfig, ContainerId, ContainerState, Error, ExecOutput, ExecRequest, ExecSession, SandboxId,
 };
@@ -50,9 +52,10 @@ pub(super) async fn only_the_streams_asked_for_are_there(harness: &RuntimeHarnes
     let id = pod.run("c", &harness.polite).await;
     let all = ExecRequest { stdin: true, ..exec_request(&harness.cat) };
     let cases = [
-        (all.clone(), [true, true, true, false]),
-        (ExecRequest { stdin: false, stderr: false, ..all.clone() }, [false, true, false, false]),
-        (ExecRequest { tty: true, ..all }, [true, true, false, true]),
+        (all.clone(), vec!["stdin", "stdout", "stderr"]),
+        (ExecRequest { stdin: false, stderr: false, ..all.clone() }, vec!["stdout"]),
+        // A terminal merges standard error into standard output.
+        (ExecRequest { tty: true, ..all }, vec!["stdin", "stdout", "resize"]),
     ];
 
     for (request, expected) in cases {
@@ -60,15 +63,20 @@ pub(super) async fn only_the_streams_asked_for_are_there(harness: &RuntimeHarnes
         let Some(session) = harness.runtime.exec(&id, request).if_supported(EXEC_SUCCEEDS).await else {
             break;
         };
-        let found = [
-            session.stdin.is_some(),
-            session.stdout.is_some(),
-            session.stderr.is_some(),
-            session.resize.is_some(),
-        ];
-        assert_eq!(found, expected, "{rule}");
+        assert_eq!(stream_names(&session), expected, "{rule}");
     }
     pod.remove().await;
+}
+
+/// Returns the names of the streams that a session has.
+fn stream_names(session: &ExecSession) -> Vec<&'static str> {
+    let streams = [
+        ("stdin", session.stdin.is_some()),
+        ("stdout", session.stdout.is_some()),
+        ("stderr", session.stderr.is_some()),
+        ("resize", session.resize.is_some()),
+    ];
+    streams.into_iter().filter(|(_, is_present)| *is_present).map(|(name, _)| name).collect()
 }
 
 pub(super) async fn a_command_has_an_exit_code(harness: &RuntimeHarness) {
@@ -91,8 +99,8 @@ pub(super) async fn a_command_has_a_deadline(harness: &RuntimeHarness) {
     let id = pod.run("c", &harness.polite).await;
 
     let run = harness.runtime.exec_sync(&id, &harness.lasts, Duration::from_secs(1));
-    let is_expected = |error: &Error| matches!(error, Error::Deadline(_) | Error::Unsupported(_));
-    run.fails("a command that exceeds its timeout fails with `Deadline`", is_expected).await;
+    let rule = "a command that exceeds its timeout fails with `Deadline`";
+    run.fails(rule, |error| matches!(error, Error::Deadline(_) | Error::Unsupported(_))).await;
 
     let state = pod.container(&id).await.state;
     assert_eq!(state, ContainerState::Running, "a command's timeout leaves the container running");
@@ -114,12 +122,9 @@ pub(super) async fn need_a_running_container(harness: &RuntimeHarness) {
     check_refusal(&pod, &unknown, "streams of an unknown container are `NotFound`", is_not_found).await;
 
     let unknown = SandboxId("none".into());
-    let is_expected = |error: &Error| matches!(error, Error::NotFound { .. } | Error::Unsupported(_));
-    harness
-        .runtime
-        .port_forward(&unknown, 80)
-        .fails("a port of an unknown sandbox is `NotFound`", is_expected)
-        .await;
+    let rule = "a port of an unknown sandbox is `NotFound`";
+    let forward = harness.runtime.port_forward(&unknown, 80);
+    forward.fails(rule, |error| is_not_found(error) || is_unsupported(error)).await;
     pod.remove().await;
 }
 
@@ -133,38 +138,27 @@ async fn check_refusal(pod: &TestPod<'_>, id: &ContainerId, rule: &str, is_expec
         runtime.attach(id, exec_request(&[])).in_time(rule).await,
     ];
 
-    let is_refusal = |error: &Error| is_expected(error) || matches!(error, Error::Unsupported(_));
     for result in results {
-        assert!(result.as_ref().is_err_and(is_refusal), "{rule}: got {result:?}");
+        let is_refused = result.as_ref().is_err_and(|error| is_expected(error) || is_unsupported(error));
+        assert!(is_refused, "{rule}: got {result:?}");
     }
 }
 
 pub(super) async fn attaching_lasts_as_long_as_the_container(harness: &RuntimeHarness) {
     let pod = harness.run_pod("attach").await;
     let config = ContainerConfig { stdin: true, ..pod.config("c", &harness.echoes).await };
-    let id = harness
-        .runtime
-        .create_container(&pod.id, &config, &pod.config)
-        .succeeds("`create_container` succeeds in a ready sandbox")
-        .await;
-    harness.runtime.start_container(&id).succeeds("`start_container` starts a created container").await;
-    if attach_and_echo(harness, &id).await.is_none() {
-        return pod.remove().await;
-    }
-    assert_eq!(
-        pod.container(&id).await.state,
-        ContainerState::Running,
-        "detaching leaves the container running"
-    );
+    let id = pod.create_with(&config).await;
+    harness.start_container(&id).await;
+
+    let Some(session) = attach_and_echo(harness, &id).await else { return pod.remove().await };
+    drop(session);
+    let state = pod.container(&id).await.state;
+    assert_eq!(state, ContainerState::Running, "detaching leaves the container running");
 
     let session = attach_and_echo(harness, &id).await.expect("a container can be attached to again");
-    harness
-        .runtime
-        .stop_container(&id, Duration::ZERO, None)
-        .succeeds("`stop_container` succeeds, and is idempotent")
-        .await;
+    harness.stop_container(&id, Duration::ZERO).await;
     let rule = "an attached session ends with the container's exit code";
-    assert_eq!(session.exit.succeeds(rule).await, 137, "{rule}");
+    assert_eq!(session.exit.succeeds(rule).await, KILLED_EXIT_CODE, "{rule}");
     pod.remove().await;
 }
 

@@ -52,8 +52,9 @@ impl Snapshot {
         let providers = classes.iter().filter(|(_, class)| {
             class_spec(class).and_then(|spec| spec.extended_resource_name.as_deref()) == Some(resource)
         });
-        let created = |class: &DeviceClass| class.metadata.creation_timestamp.as_ref().map(|time| time.0);
-        providers.map(|(name, class)| (Reverse(created(class)), name.as_str())).min().map(|(_, name)| name)
+        providers
+            .min_by_key(|&(name, class)| (Reverse(&class.metadata.creation_timestamp), name))
+            .map(|(name, _)| name.as_str())
     }
 
     /// Returns the generation of the DeviceClasses, which is renewed whenever one changes.

@@ -1,3 +1,5 @@
+//! Checks of how a runtime allocates and releases pod IPs.
+
 use std::net::IpAddr;
 
 use super::MachineHarness;
@@ -53,7 +55,7 @@ pub(super) async fn stay_reserved_after_reopening(machine: &MachineHarness) {
 }
 
 pub(super) async fn are_released(machine: &MachineHarness) {
-    let cidrs = Vec::from_iter(machine.pod_cidrs.iter().copied().map(small_range));
+    let cidrs: Vec<_> = machine.pod_cidrs.iter().copied().map(small_range).collect();
     let check = machine.with_instance(async move |harness| {
         harness.runtime.set_pod_cidrs(&cidrs).succeeds("`set_pod_cidrs` succeeds").await;
 
@@ -62,7 +64,7 @@ pub(super) async fn are_released(machine: &MachineHarness) {
             let config = harness.pod_config(&format!("finished-{number}"));
             let id =
                 harness.runtime.run_sandbox(&config).succeeds("`stop_sandbox` releases the addresses").await;
-            harness.runtime.stop_sandbox(&id).succeeds("`stop_sandbox` succeeds, and is idempotent").await;
+            harness.stop_sandbox(&id).await;
         }
         harness.remove_all().await;
     });

@@ -1,3 +1,5 @@
+//! Opens the runtime under test several times on the same state, as a machine does across restarts.
+
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
@@ -58,22 +60,28 @@ impl MachineHarness {
         work: impl AsyncFnOnce(&RuntimeHarness) -> T + Send + 'static,
     ) -> T {
         let open = self.open.clone();
-        let run = move || {
-            let executor = Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-            let instance = async { work(&open().await).await };
-            let bounded = async {
-                timeout(2 * WAIT_TIMEOUT, instance)
-                    .await
-                    .expect("opening the runtime and calling it take no minutes")
-            };
 
-            let outcome = catch_unwind(AssertUnwindSafe(|| executor.block_on(bounded)));
-            executor.shutdown_timeout(WAIT_TIMEOUT);
-            outcome
-        };
-
-        tokio::task::spawn_blocking(run).await.unwrap().unwrap_or_else(|panic| resume_unwind(panic))
+        // A tokio runtime cannot be entered or shut down from an async task, so this needs a blocking thread.
+        let thread = tokio::task::spawn_blocking(move || {
+            run_on_own_executor(async {
+                let harness = open().await;
+                work(&harness).await
+            })
+        });
+        thread.await.unwrap().unwrap_or_else(|panic| resume_unwind(panic))
     }
+}
+
+/// Runs `future` on a new tokio runtime, and ends that runtime's tasks even if the future panics.
+fn run_on_own_executor<T>(future: impl Future<Output = T>) -> std::thread::Result<T> {
+    let executor = Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+    let bounded = async {
+        timeout(2 * WAIT_TIMEOUT, future).await.expect("opening the runtime and calling it take no minutes")
+    };
+
+    let outcome = catch_unwind(AssertUnwindSafe(|| executor.block_on(bounded)));
+    executor.shutdown_timeout(WAIT_TIMEOUT);
+    outcome
 }
 
 impl std::fmt::Debug for MachineHarness {

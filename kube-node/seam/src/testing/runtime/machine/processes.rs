@@ -1,7 +1,9 @@
+//! Checks that containers are real processes, with an environment, mounts, a log and an exit code.
+
 use std::fs;
 
 use super::MachineHarness;
-use crate::testing::rule::{Call, WAIT_TIMEOUT};
+use crate::testing::rule::WAIT_TIMEOUT;
 use crate::testing::runtime::harness::{RuntimeHarness, Workload};
 use crate::{ContainerConfig, Mount};
 
@@ -46,11 +48,7 @@ pub(super) async fn are_supervised_after_reopening(machine: &MachineHarness) {
 
     let check = machine.with_node(async move |harness| {
         let pod = harness.adopt_pod("logs", sandbox).await;
-        harness
-            .runtime
-            .stop_container(&container, WAIT_TIMEOUT / 2, None)
-            .succeeds("`stop_container` succeeds, and is idempotent")
-            .await;
+        harness.stop_container(&container, WAIT_TIMEOUT / 2).await;
 
         let status = pod.container(&container).await;
         assert_eq!(status.exit_code, 3, "a new instance learns the exit code");
@@ -72,16 +70,13 @@ async fn run_to_end(
     let mut config = pod.config("c", workload).await;
     change(&mut config);
 
-    let id = harness
-        .runtime
-        .create_container(&pod.id, &config, &pod.config)
-        .succeeds("`create_container` succeeds in a ready sandbox")
-        .await;
-    harness.runtime.start_container(&id).succeeds("`start_container` starts a created container").await;
+    let id = pod.create_with(&config).await;
+    harness.start_container(&id).await;
     let path = pod.wait_for_exit(&id).await.log_path;
     let log = fs::read_to_string(&path).unwrap_or_default();
-
     pod.remove().await;
-    let _absent_without_output = fs::remove_file(path);
+
+    // The next check uses the same log path. The file may be missing if the container printed nothing.
+    let _ = fs::remove_file(path);
     log
 }

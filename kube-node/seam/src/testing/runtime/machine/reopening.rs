@@ -1,16 +1,17 @@
+//! Checks that a new instance of the runtime takes over the pods of an earlier one.
+
 use std::time::Duration;
 
 use super::MachineHarness;
 use crate::ContainerState;
 use crate::testing::rule::{Call, WAIT_TIMEOUT};
-use crate::testing::runtime::harness::RuntimeHarness;
+use crate::testing::runtime::harness::{KILLED_EXIT_CODE, RuntimeHarness};
 
 /// A data directory records the name, and refuses a runtime with another one.
 pub(super) async fn keeps_name(machine: &MachineHarness) {
-    let name = async |harness: &RuntimeHarness| harness.runtime.info().succeeds("`info` succeeds").await.name;
-
-    let earlier = machine.with_instance(name).await;
-    assert_eq!(machine.with_instance(name).await, earlier, "every instance has the same name");
+    let earlier = machine.with_instance(async |harness| runtime_name(harness).await).await;
+    let later = machine.with_instance(async |harness| runtime_name(harness).await).await;
+    assert_eq!(later, earlier, "every instance has the same name");
 }
 
 pub(super) async fn lists_pods_unchanged(machine: &MachineHarness) {
@@ -45,11 +46,8 @@ pub(super) async fn stops_containers_gracefully(machine: &MachineHarness) {
 
     let check = machine.with_node(async move |harness| {
         let pod = harness.adopt_pod("stopped", sandbox).await;
-        harness
-            .runtime
-            .stop_container(&polite, WAIT_TIMEOUT / 2, None)
-            .succeeds("`stop_container` succeeds, and is idempotent")
-            .await;
+        harness.stop_container(&polite, WAIT_TIMEOUT / 2).await;
+
         let status = pod.container(&polite).await;
         assert_eq!(
             (status.state, status.exit_code),
@@ -72,27 +70,23 @@ pub(super) async fn removes_pods(machine: &MachineHarness) {
 
     let clean = machine.with_instance(async move |harness| {
         let pod = harness.adopt_pod("cleaned", sandbox).await;
-        harness
-            .runtime
-            .stop_container(&container, Duration::ZERO, None)
-            .succeeds("`stop_container` succeeds, and is idempotent")
-            .await;
+        harness.stop_container(&container, Duration::ZERO).await;
         let status = pod.container(&container).await;
         assert_eq!(
             (status.state, status.exit_code),
-            (ContainerState::Exited, 137),
+            (ContainerState::Exited, KILLED_EXIT_CODE),
             "a new instance kills a container"
         );
 
-        harness
-            .runtime
-            .remove_container(&container)
-            .succeeds("`remove_container` succeeds, and is idempotent")
-            .await;
-        harness.runtime.stop_sandbox(&pod.id).succeeds("`stop_sandbox` succeeds, and is idempotent").await;
+        harness.remove_container(&container).await;
+        harness.stop_sandbox(&pod.id).await;
         pod.remove().await;
     });
     clean.await;
 
     machine.with_instance(async |harness| harness.assert_empty().await).await;
+}
+
+async fn runtime_name(harness: &RuntimeHarness) -> String {
+    harness.runtime.info().succeeds("`info` succeeds").await.name
 }
