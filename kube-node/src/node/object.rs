@@ -17,6 +17,7 @@ use super::machine::MachineInfo;
 use crate::{
     config::{Capacity, Config, MemoryEnforcement},
     pod::status::api_time,
+    resources::devices::DeviceCount,
     seam::{ImageStatus, RuntimeInfo},
 };
 
@@ -124,7 +125,7 @@ fn is_extended(resource: &str) -> bool {
 }
 
 /// The total and healthy device counts of each device plugin resource.
-pub(crate) type DeviceCounts = BTreeMap<String, [usize; 2]>;
+pub(crate) type DeviceCounts = BTreeMap<String, DeviceCount>;
 
 /// The runtime state, images, pressure conditions and volumes in use that are collected for each Node status
 /// update.
@@ -182,7 +183,7 @@ pub(crate) fn status(
     let amounts = config.capacity.unwrap_or(machine.capacity);
     let mut capacity = resource_list(config, amounts);
     let mut allocatable = allocatable(config, amounts, machine.memory_enforcement);
-    for (name, [total, healthy]) in &inputs.devices {
+    for (name, DeviceCount { total, healthy }) in &inputs.devices {
         capacity.insert(name.clone(), Quantity(total.to_string()));
         allocatable.insert(name.clone(), Quantity(healthy.to_string()));
     }

@@ -6,7 +6,7 @@ use super::{
     MachineInfo,
     object::{NodeStatusInputs, extended_resources_patch, status},
 };
-use crate::{Config, seam::RuntimeInfo};
+use crate::{Config, resources::devices::DeviceCount, seam::RuntimeInfo};
 
 #[test]
 fn node_condition_keeps_transition_time_while_unchanged() {
@@ -34,7 +34,7 @@ fn node_condition_keeps_transition_time_while_unchanged() {
 
 #[test]
 fn extended_resources_in_capacity_become_allocatable() {
-    let device_resources = [("example.com/gpu".to_owned(), [2, 1])].into();
+    let device_resources = [("example.com/gpu".to_owned(), DeviceCount { total: 2, healthy: 1 })].into();
     let patch = |capacity: Value, allocatable: Value| {
         let status = serde_json::from_value(json!({"capacity": capacity, "allocatable": allocatable}));
         extended_resources_patch(&status.expect("a status"), &device_resources)

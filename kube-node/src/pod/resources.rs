@@ -19,7 +19,7 @@ const MIN_CFS_QUOTA: i64 = 1000;
 pub(crate) const SHARES_PER_CPU: u64 = 1024;
 /// The range of CPU shares that the kernel accepts.
 pub(crate) const MIN_CPU_SHARES: u64 = 2;
-const MAX_CPU_SHARES: u64 = 262_144;
+pub(crate) const MAX_CPU_SHARES: u64 = 262_144;
 
 const GUARANTEED_OOM_SCORE_ADJ: i32 = -997;
 const BEST_EFFORT_OOM_SCORE_ADJ: i32 = 1000;

@@ -43,8 +43,8 @@ impl HostMemory {
     /// Moves the pools from `memory` to their own resources.
     pub(crate) fn apply_to_allocatable(&self, allocatable: &mut BTreeMap<String, Quantity>) {
         if let Some(memory) = allocatable.get_mut("memory") {
-            *memory =
-                Quantity(format!("{}Ki", (quantity::value(memory) - self.huge_page_bytes()).max(0) / 1024));
+            let regular_bytes = (quantity::value(memory) - self.huge_page_bytes()).max(0);
+            *memory = Quantity(format!("{}Ki", regular_bytes / 1024));
         }
         allocatable.extend(self.pools());
     }

@@ -96,7 +96,7 @@ async fn is_released(mut lock: PipeReader) -> bool {
 }
 
 async fn emit_prepare_for_shutdown(mock: &Connection, is_shutting_down: bool) {
-    let [_, path, interface] = LOGIND;
+    let DbusTarget { path, interface, .. } = LOGIND;
     mock.emit_signal(None::<&str>, path, interface, "PrepareForShutdown", &(is_shutting_down,))
         .await
         .unwrap();
@@ -111,10 +111,10 @@ async fn logind_inhibitor_lock_delays_shutdown_until_released() {
     login.microseconds.store(5_000_000, Ordering::SeqCst);
     let systemd = MockSystemd { login: login.clone(), settings: source.settings.clone() };
     let mock = connection::Builder::address(format!("unix:path={}", source.bus.display()).as_str())
-        .serve_at(LOGIND[1], login.clone())
-        .serve_at(SYSTEMD[1], systemd)
-        .name(LOGIND[0])
-        .name(SYSTEMD[0]);
+        .serve_at(LOGIND.path, login.clone())
+        .serve_at(SYSTEMD.path, systemd)
+        .name(LOGIND.service)
+        .name(SYSTEMD.service);
     let mock = mock.build().await.unwrap();
 
     let mut events = source.follow(Duration::from_millis(34_500)).await.unwrap();

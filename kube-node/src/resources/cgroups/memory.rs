@@ -32,20 +32,27 @@ pub(crate) struct MemoryRequests {
 
 /// Fails with `Invalid` if this host cannot honour the settings for swap and memory protection. Does blocking I/O.
 pub(crate) fn check_host(config: &Config) -> Result<()> {
+    if config.files == PodFilesMode::Skip {
+        return Ok(());
+    }
+
     let policies = &config.resource_policies;
-    let lacks_v2 = || !CgroupHierarchies::detect().is_ok_and(|all| all.is_unified());
-    let text = if config.files == PodFilesMode::Skip {
-        return Ok(());
-    } else if policies.fail_swap_on && read_swap_bytes() > 0 {
-        "running with swap on is not supported, please disable swap or set --fail-swap-on flag to false"
-    } else if policies.swap == SwapBehavior::LimitedSwap && lacks_v2() {
-        "memorySwap: LimitedSwap needs cgroup v2"
-    } else if reserves(policies) && lacks_v2() {
-        "memoryReservationPolicy: TieredReservation needs cgroup v2"
-    } else {
-        return Ok(());
-    };
-    Err(Error::Invalid(text.to_owned()))
+    if policies.fail_swap_on && read_swap_bytes() > 0 {
+        let message =
+            "running with swap on is not supported, please disable swap or set --fail-swap-on flag to false";
+        return Err(Error::Invalid(message.to_owned()));
+    }
+    if policies.swap == SwapBehavior::LimitedSwap && !has_cgroup_v2() {
+        return Err(Error::Invalid("memorySwap: LimitedSwap needs cgroup v2".to_owned()));
+    }
+    if reserves(policies) && !has_cgroup_v2() {
+        return Err(Error::Invalid("memoryReservationPolicy: TieredReservation needs cgroup v2".to_owned()));
+    }
+    Ok(())
+}
+
+fn has_cgroup_v2() -> bool {
+    CgroupHierarchies::detect().is_ok_and(|hierarchies| hierarchies.is_unified())
 }
 
 fn reserves(policies: &ResourcePolicies) -> bool {
@@ -75,33 +82,48 @@ pub(crate) fn swap_limit(
     swap: i64,
 ) -> i64 {
     let request = memory_of(container).request;
-    let share = (i128::from(request) * i128::from(swap)).checked_div(memory.into());
-    let share = share.filter(|_| request <= memory && may_swap(policies, pod, container));
-    share.and_then(|bytes| i64::try_from(bytes).ok()).unwrap_or(0)
+    if memory == 0 || request > memory || !may_swap(policies, pod, container) {
+        return 0;
+    }
+
+    // The product of two byte counts does not fit in 64 bits.
+    let share = i128::from(request) * i128::from(swap) / i128::from(memory);
+    i64::try_from(share).unwrap_or(0)
 }
 
-/// Returns the setting that protects a container's memory request, if the policy asks for one.
+/// Returns the cgroup file and value that protect a container's memory request, if the policy asks for that.
 pub(crate) fn container_protection(
     policies: &ResourcePolicies,
     pod: &Pod,
     container: &Container,
 ) -> Option<(String, String)> {
-    protection(policies, pod, memory_of(container).request)
+    if !reserves(policies) {
+        return None;
+    }
+    Some((protection_file(pod).to_owned(), memory_of(container).request.to_string()))
 }
 
-fn protection(policies: &ResourcePolicies, pod: &Pod, request: i64) -> Option<(String, String)> {
-    let file = || if qos_class(pod) == QosClass::Guaranteed { MEMORY_MIN } else { MEMORY_LOW };
-    reserves(policies).then(|| (file().to_owned(), request.to_string()))
+/// Returns the file that protects a pod's requests: strictly for a Guaranteed pod, and otherwise best-effort.
+fn protection_file(pod: &Pod) -> &'static str {
+    if qos_class(pod) == QosClass::Guaranteed { MEMORY_MIN } else { MEMORY_LOW }
 }
 
 /// Lifts the swap limit of a cgroup above containers, which would otherwise be 0 beside a memory limit.
-fn unlimited_swap(is_allowed: bool) -> Option<(String, String)> {
-    is_allowed.then(|| (SWAP_MAX.to_owned(), "max".to_owned()))
+fn allow_swap(settings: &mut Unified) {
+    settings.insert(SWAP_MAX.to_owned(), "max".to_owned());
 }
 
+/// Returns the settings of a pod's cgroup.
 pub(crate) fn pod_settings(policies: &ResourcePolicies, pod: &Pod) -> Unified {
-    let protected = protection(policies, pod, pod_request(pod, "memory", quantity::value));
-    protected.into_iter().chain(unlimited_swap(pod_may_swap(policies, pod))).collect()
+    let mut settings = Unified::new();
+    if reserves(policies) {
+        let request = pod_request(pod, "memory", quantity::value);
+        settings.insert(protection_file(pod).to_owned(), request.to_string());
+    }
+    if pod_may_swap(policies, pod) {
+        allow_swap(&mut settings);
+    }
+    settings
 }
 
 impl MemoryRequests {
@@ -112,11 +134,16 @@ impl MemoryRequests {
 
     /// Returns the settings of `kubepods`. The kernel protects no more of a cgroup than of its parent.
     pub(crate) fn kubepods_settings(self, policies: &ResourcePolicies) -> Unified {
-        let all = (MEMORY_MIN.to_owned(), self.guaranteed.saturating_add(self.burstable).to_string());
-        let swap = unlimited_swap(policies.swap == SwapBehavior::LimitedSwap);
-        self.burstable_settings().into_iter().chain([all]).chain(swap).collect()
+        let mut settings = self.burstable_settings();
+        let total = self.guaranteed.saturating_add(self.burstable);
+        settings.insert(MEMORY_MIN.to_owned(), total.to_string());
+        if policies.swap == SwapBehavior::LimitedSwap {
+            allow_swap(&mut settings);
+        }
+        settings
     }
 
+    /// Returns the settings of the Burstable QoS cgroup.
     pub(crate) fn burstable_settings(self) -> Unified {
         [(MEMORY_LOW.to_owned(), self.burstable.to_string())].into()
     }

@@ -2,7 +2,7 @@
 
 use crate::{
     config::{Capacity, Config},
-    pod::resources::millicpu_to_shares,
+    pod::resources::{MAX_CPU_SHARES, MIN_CPU_SHARES, millicpu_to_shares},
     seam::Resources,
 };
 
@@ -48,15 +48,23 @@ pub(crate) fn limit_above_usage(limit: Option<i64>, used: u64) -> Option<i64> {
     limit.filter(|limit| limit.unsigned_abs() > used)
 }
 
+/// Returns how many of the host's `pids` the pods may use together.
 pub(super) fn pids_of_all_pods(config: &Config, pids: u64) -> u64 {
     if !config.enforce_allocatable {
         return pids;
     }
     let reserved = match config.reserved_pids {
-        0 => (pids / 8).clamp(160, 4096).min(pids / 2),
+        0 => default_reserved_pids(pids),
         reserved => reserved.into(),
     };
     pids.saturating_sub(reserved)
+}
+
+/// Returns the PIDs that are left to the system by default: an eighth within fixed bounds, and at most half.
+fn default_reserved_pids(pids: u64) -> u64 {
+    const MIN_RESERVED: u64 = 160;
+    const MAX_RESERVED: u64 = 4096;
+    (pids / 8).clamp(MIN_RESERVED, MAX_RESERVED).min(pids / 2)
 }
 
 /// Returns a pod's PID limit on a host with `pids`, which is 0 if it is unknown. By default, even three replicas that
@@ -73,7 +81,7 @@ pub(crate) fn pod_pids_limit(config: &Config, pids: u64) -> Option<i64> {
 pub(crate) fn qos_resources(cpu_millis: i64, foreign_shares: u64) -> Resources {
     let own = if cpu_millis > 0 { millicpu_to_shares(cpu_millis) } else { 0 };
     Resources {
-        cpu_shares: Some(own.saturating_add(foreign_shares).clamp(2, 262_144)),
+        cpu_shares: Some(own.saturating_add(foreign_shares).clamp(MIN_CPU_SHARES, MAX_CPU_SHARES)),
         ..Resources::default()
     }
 }

@@ -9,20 +9,26 @@ use super::memory::{MEMORY_LOW, MEMORY_MIN, SWAP_MAX};
 use crate::{Error, Result, pod::resources::DEFAULT_CFS_PERIOD, seam::Resources};
 
 const DBUS_TIMEOUT: Duration = Duration::from_secs(30);
+/// The value of a unit property that means no limit.
+const INFINITY: u64 = u64::MAX;
+const MICROS_PER_SECOND: u64 = 1_000_000;
 
 type UnitProperties = Vec<(&'static str, Variant<'static>)>;
 
 /// Creates a transient slice at this path, or updates an existing one. The settings last until reboot.
+/// `unified` tells whether the host uses cgroup v2.
 pub(super) async fn configure(path: &str, resources: &Resources, unified: bool) -> Result<()> {
     let unit = unit_name(path);
     let values = unit_properties(resources, unified);
     let properties: UnitProperties = values.into_iter().map(|(name, number)| (name, number.into())).collect();
+
     with_timeout(unit, async {
         let systemd = manager().await?;
-        let others = Vec::<(&str, UnitProperties)>::new();
-        match systemd.call_method("StartTransientUnit", &(unit, "replace", &properties, others)).await {
+        let aux_units = Vec::<(&str, UnitProperties)>::new();
+        match systemd.call_method("StartTransientUnit", &(unit, "replace", &properties, aux_units)).await {
             Err(error) if is_dbus_error(&error, "UnitExists") => {
-                systemd.call_method("SetUnitProperties", &(unit, true, &properties)).await.map(drop)
+                let until_reboot = true;
+                systemd.call_method("SetUnitProperties", &(unit, until_reboot, &properties)).await.map(drop)
             }
             started => started.map(drop),
         }
@@ -67,31 +73,65 @@ fn unit_name(path: &str) -> &str {
 
 /// Converts the resources that are set to systemd unit properties.
 fn unit_properties(resources: &Resources, unified: bool) -> Vec<(&'static str, u64)> {
-    let limit = |limit: i64| u64::try_from(limit).unwrap_or(u64::MAX);
-    let shares = resources.cpu_shares;
-    let memory = resources.memory_limit.map(limit);
+    let mut properties = Vec::new();
+
+    match resources.cpu_shares {
+        Some(shares) if unified => properties.push(("CPUWeight", shares_to_weight(shares))),
+        Some(shares) => properties.push(("CPUShares", shares)),
+        None => {}
+    }
+    let period = resources.cpu_period.unwrap_or(DEFAULT_CFS_PERIOD);
+    if let Some(quota) = resources.cpu_quota {
+        properties.push(("CPUQuotaPerSecUSec", quota_per_second(quota, period)));
+    }
+    // The default is left out, because systemd knows this property only from version 242.
+    if period != DEFAULT_CFS_PERIOD {
+        properties.push(("CPUQuotaPeriodUSec", period));
+    }
+
+    if let Some(bytes) = resources.memory_limit {
+        let name = if unified { "MemoryMax" } else { "MemoryLimit" };
+        properties.push((name, limit_or_infinity(bytes)));
+    }
+    if unified {
+        // A cgroup with a memory limit gets no swap unless it is allowed some.
+        if let Some(bytes) = unified_value(resources, SWAP_MAX) {
+            properties.push(("MemorySwapMax", bytes));
+        } else if resources.memory_limit.is_some() {
+            properties.push(("MemorySwapMax", 0));
+        }
+        if let Some(bytes) = unified_value(resources, MEMORY_MIN) {
+            properties.push(("MemoryMin", bytes));
+        }
+        if let Some(bytes) = unified_value(resources, MEMORY_LOW) {
+            properties.push(("MemoryLow", bytes));
+        }
+    }
+
+    if let Some(pids) = resources.pids_limit {
+        properties.push(("TasksMax", limit_or_infinity(pids)));
+    }
+    properties
+}
+
+/// Converts a CFS quota to microseconds of CPU time per second. A negative quota means no limit.
+fn quota_per_second(quota: i64, period: u64) -> u64 {
+    let Ok(quota) = u64::try_from(quota) else { return INFINITY };
+    let per_second = quota.saturating_mul(MICROS_PER_SECOND) / period.max(1);
+
     // systemd stores the quota in whole percents of a CPU. Round up, so that it is not below the containers'
     // quotas.
-    let per_second = |quota: i64| match u64::try_from(quota) {
-        Ok(quota) => (quota.saturating_mul(1_000_000)
-            / resources.cpu_period.unwrap_or(DEFAULT_CFS_PERIOD).max(1))
-        .next_multiple_of(10_000),
-        Err(_) => u64::MAX,
-    };
-    let setting =
-        |file: &str| Some(resources.unified.get(file).filter(|_| unified)?.parse().unwrap_or(u64::MAX));
-    let all = [
-        if unified { ("CPUWeight", shares.map(shares_to_weight)) } else { ("CPUShares", shares) },
-        ("CPUQuotaPerSecUSec", resources.cpu_quota.map(per_second)),
-        // The default is left out, because systemd knows this property only from version 242.
-        ("CPUQuotaPeriodUSec", resources.cpu_period.filter(|period| *period != DEFAULT_CFS_PERIOD)),
-        (if unified { "MemoryMax" } else { "MemoryLimit" }, memory),
-        ("MemorySwapMax", setting(SWAP_MAX).or(memory.filter(|_| unified).map(|_| 0))),
-        ("MemoryMin", setting(MEMORY_MIN)),
-        ("MemoryLow", setting(MEMORY_LOW)),
-        ("TasksMax", resources.pids_limit.map(limit)),
-    ];
-    all.into_iter().filter_map(|(name, number)| Some((name, number?))).collect()
+    per_second.next_multiple_of(MICROS_PER_SECOND / 100)
+}
+
+/// Converts a limit for which a negative value means none.
+fn limit_or_infinity(limit: i64) -> u64 {
+    u64::try_from(limit).unwrap_or(INFINITY)
+}
+
+/// Returns the value for a cgroup v2 file, which is a number or `max`.
+fn unified_value(resources: &Resources, file: &str) -> Option<u64> {
+    resources.unified.get(file).map(|text| text.parse().unwrap_or(INFINITY))
 }
 
 #[cfg(test)]

@@ -24,30 +24,37 @@ impl CgroupTree {
     /// the host does not run systemd.
     pub(crate) fn open(driver: CgroupDriver) -> Option<Self> {
         let has_driver = driver == CgroupDriver::Cgroupfs || Path::new("/run/systemd/system").is_dir();
-        let hierarchies =
-            (has_driver && rustix::process::geteuid().is_root()).then(CgroupHierarchies::detect)?.ok()?;
+        if !has_driver || !rustix::process::geteuid().is_root() {
+            return None;
+        }
+
+        // A host without readable cgroup hierarchies has none to manage.
+        let hierarchies = CgroupHierarchies::detect().ok()?;
         Some(Self { hierarchies: Arc::new(hierarchies), driver })
     }
 
     /// Creates a cgroup if it is missing, and applies these resources unless they are already set.
     pub(crate) async fn ensure(&self, group: &str, resources: &Resources) -> Result<()> {
         let desired = limits(resources);
-        let to_apply = limits(resources);
-        if self
+        let is_up_to_date = self
             .with_cgroup(group, move |all, name| Ok(all.exists(name) && all.has_limits(name, &desired)))
-            .await?
-        {
+            .await?;
+        if is_up_to_date {
             return Ok(());
         }
+
         // systemd rewrites a slice's settings on every reload, so it must be told about them. It applies them
         // asynchronously, so they are also written directly.
         #[cfg(feature = "logind")]
         if self.driver == CgroupDriver::Systemd {
-            super::systemd::configure(&self.driver.parent(group), resources, self.hierarchies.is_unified())
-                .await?;
+            let slice = self.driver.parent(group);
+            super::systemd::configure(&slice, resources, self.hierarchies.is_unified()).await?;
         }
+
+        let desired = limits(resources);
         self.with_cgroup(group, move |all, name| {
-            all.create(name).and_then(|()| all.apply_limits(name, &to_apply))
+            all.create(name)?;
+            all.apply_limits(name, &desired)
         })
         .await
     }
@@ -114,13 +121,14 @@ impl CgroupTree {
     pub(crate) async fn foreign_shares(&self, group: &str, own: &[String]) -> Result<u64> {
         let own: Vec<String> = own.iter().map(|group| self.driver.parent(group)).collect();
         self.with_cgroup(group, move |all, name| {
-            let inner = all.children(name).into_iter().map(|inner| format!("{name}/{inner}"));
-            let foreign = inner.filter(|inner| !own.contains(inner) && !all.procs(inner).is_empty());
-            Ok(foreign.filter_map(|inner| all.shares(&inner)).sum())
+            let children = all.children(name).into_iter().map(|child| format!("{name}/{child}"));
+            let foreign = children.filter(|child| !own.contains(child) && !all.procs(child).is_empty());
+            Ok(foreign.filter_map(|child| all.shares(&child)).sum())
         })
         .await
     }
 
+    /// Runs `work` on a blocking thread, with all hierarchies and the driver's name for `group`.
     async fn with_cgroup<T: Send + 'static>(
         &self,
         group: &str,
@@ -134,12 +142,17 @@ impl CgroupTree {
 
 /// Returns the name under which a cgroup exists on this host, for either driver, or `None` if it does not exist.
 pub(crate) fn find_cgroup(hierarchies: &CgroupHierarchies, group: &str) -> Option<String> {
-    let names = [CgroupDriver::Cgroupfs, CgroupDriver::Systemd].map(|driver| driver.parent(group));
-    let mut existing = names.into_iter().filter(|name| hierarchies.exists(name));
-    let first = existing.next()?;
-    let second = existing.next();
+    let cgroupfs = CgroupDriver::Cgroupfs.parent(group);
+    let systemd = CgroupDriver::Systemd.parent(group);
+    if !hierarchies.exists(&cgroupfs) {
+        return hierarchies.exists(&systemd).then_some(systemd);
+    }
+
     // The other driver's cgroup may be a leftover, so prefer the one that has processes.
-    second.filter(|_| hierarchies.procs(&first).is_empty()).or(Some(first))
+    if hierarchies.exists(&systemd) && hierarchies.procs(&cgroupfs).is_empty() {
+        return Some(systemd);
+    }
+    Some(cgroupfs)
 }
 
 /// Returns the lowest memory limit of the cgroups above `kubepods`, in bytes. Does blocking I/O.

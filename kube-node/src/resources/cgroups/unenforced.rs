@@ -7,26 +7,38 @@ use crate::seam::Resources;
 /// Returns a warning if this host cannot enforce one of the limits. Does blocking I/O.
 pub(crate) fn unenforced_limits(resources: &Resources) -> Option<String> {
     let limited = limited_controllers(resources);
-    let hierarchies = (!limited.is_empty()).then(CgroupHierarchies::detect)?.ok()?;
+    if limited.is_empty() {
+        return None;
+    }
+
+    // If the hierarchies cannot be read, no controller is known to be missing.
+    let hierarchies = CgroupHierarchies::detect().ok()?;
     warning(limited, |controller| hierarchies.enforces(controller))
 }
 
+/// Returns the cgroup controllers that these limits need.
 fn limited_controllers(resources: &Resources) -> Vec<&'static str> {
-    let huge_pages = resources.hugepage_limits.values().max().map(|bytes| bytes.cast_signed());
-    let limits = [("cpu", resources.cpu_quota), ("memory", resources.memory_limit), ("hugetlb", huge_pages)];
-    limits
-        .into_iter()
-        .filter(|(_, limit)| limit.is_some_and(|limit| limit > 0))
-        .map(|(name, _)| name)
-        .collect()
+    let mut controllers = Vec::new();
+    if resources.cpu_quota.is_some_and(|quota| quota > 0) {
+        controllers.push("cpu");
+    }
+    if resources.memory_limit.is_some_and(|bytes| bytes > 0) {
+        controllers.push("memory");
+    }
+    if resources.hugepage_limits.values().max().is_some_and(|bytes| bytes.cast_signed() > 0) {
+        controllers.push("hugetlb");
+    }
+    controllers
 }
 
 fn warning(mut limited: Vec<&str>, is_available: impl Fn(&str) -> bool) -> Option<String> {
     limited.retain(|controller| !is_available(controller));
+    if limited.is_empty() {
+        return None;
+    }
+
     let names = limited.join(" and ");
-    (!names.is_empty()).then(|| {
-        format!("The container runs without its {names} limit: the node has no cgroup controller for it")
-    })
+    Some(format!("The container runs without its {names} limit: the node has no cgroup controller for it"))
 }
 
 #[cfg(test)]

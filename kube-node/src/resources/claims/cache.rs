@@ -13,13 +13,24 @@ use crate::{Error, Result, host::blocking::blocking};
 /// The name of the checkpoint file in the kubelet's root directory.
 const CHECKPOINT_FILE: &str = "dra_manager_state";
 
-/// A ResourceClaim's namespace and name.
-pub(super) type ClaimKey = (String, String);
+/// Identifies a ResourceClaim.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct ClaimKey {
+    pub(super) namespace: String,
+    pub(super) name: String,
+}
+
+impl ClaimKey {
+    pub(super) fn new(namespace: &str, name: &str) -> Self {
+        Self { namespace: namespace.to_owned(), name: name.to_owned() }
+    }
+}
+
 pub(super) type ClaimInfoMap = BTreeMap<ClaimKey, ClaimInfo>;
 
 impl ClaimInfo {
     pub(super) fn key(&self) -> ClaimKey {
-        (self.namespace.clone(), self.name.clone())
+        ClaimKey::new(&self.namespace, &self.name)
     }
 }
 

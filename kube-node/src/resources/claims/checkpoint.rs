@@ -39,6 +39,7 @@ pub(super) struct ClaimInfo {
     pub(super) is_prepared: bool,
 }
 
+/// The value `{}` of each member of a set, which Go encodes as a JSON object.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct EmptySetValue {}
 
@@ -105,20 +106,33 @@ pub(super) fn read(path: &Path) -> Result<Vec<ClaimInfo>> {
     })
 }
 
-fn decode(text: &[u8]) -> Result<Vec<ClaimInfo>, String> {
+/// The reason why the contents of a checkpoint file are unusable.
+#[derive(Debug, thiserror::Error)]
+enum DecodeError {
+    #[error("larger than {MAX_CHECKPOINT_BYTES} bytes")]
+    TooLarge,
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("checkpoint is corrupted")]
+    ChecksumMismatch,
+    #[error("{version} {kind:?} is not known")]
+    UnknownFormat { version: String, kind: String },
+}
+
+fn decode(text: &[u8]) -> Result<Vec<ClaimInfo>, DecodeError> {
     if text.len() > MAX_CHECKPOINT_BYTES {
-        return Err(format!("larger than {MAX_CHECKPOINT_BYTES} bytes"));
+        return Err(DecodeError::TooLarge);
     }
-    let DraCheckpoint { data, checksum: expected } =
-        serde_json::from_slice(text).map_err(|error| error.to_string())?;
-    if checksum(&data) != expected {
-        return Err("checkpoint is corrupted".to_owned());
+    let file: DraCheckpoint = serde_json::from_slice(text)?;
+    if checksum(&file.data) != file.checksum {
+        return Err(DecodeError::ChecksumMismatch);
     }
-    let content: DraCheckpointData = serde_json::from_str(&data).map_err(|error| error.to_string())?;
-    match VERSIONS.contains(&content.version.as_str()) && content.kind == KIND {
-        true => Ok(content.claims),
-        false => Err(format!("{} {:?} is not known", content.version, content.kind)),
+
+    let DraCheckpointData { kind, version, claims } = serde_json::from_str(&file.data)?;
+    if kind != KIND || !VERSIONS.contains(&version.as_str()) {
+        return Err(DecodeError::UnknownFormat { version, kind });
     }
+    Ok(claims)
 }
 
 /// Atomically replaces the checkpoint file.
@@ -152,9 +166,9 @@ mod tests {
         let claims = decode(text.as_bytes()).unwrap();
         assert_eq!(claims[0].drivers["gpu.example.com"].devices[0].cdi_devices, ["example.com/gpu=0"]);
         assert!(claims[0].pods.contains_key("p1") && !claims[0].is_prepared);
-        assert_eq!(decode(&encode(claims.iter()).unwrap()), Ok(claims));
+        assert_eq!(decode(&encode(claims.iter()).unwrap()).unwrap(), claims);
         let none = r#"{"Data":"{\"kind\":\"DRACheckpoint\",\"apiVersion\":\"checkpoint.dra.kubelet.k8s.io/v1\",\"ClaimInfoStateList\":null}","Checksum":NONE}"#;
-        assert_eq!(decode(none.replace("NONE", "4010664294").as_bytes()), Ok(Vec::new()));
+        assert_eq!(decode(none.replace("NONE", "4010664294").as_bytes()).unwrap(), []);
     }
 
     #[test]

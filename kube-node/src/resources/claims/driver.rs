@@ -25,13 +25,16 @@ impl DraApiVersion {
 
     /// Picks the first of the driver's advertised versions that the kubelet supports.
     pub(super) fn negotiate(offered: &[String]) -> Result<Self> {
-        let find_supported = |offer: &String| Self::ALL.iter().find(|(name, _)| name == offer);
-        offered.iter().find_map(find_supported).map(|(_, version)| *version).ok_or_else(|| {
-            let supported = Self::ALL.map(|(name, _)| name);
-            Error::Invalid(format!(
-                "none of services supported by the plugin ({offered:?}) are supported by the kubelet ({supported:?})"
-            ))
-        })
+        for offer in offered {
+            if let Some((_, version)) = Self::ALL.iter().find(|(name, _)| name == offer) {
+                return Ok(*version);
+            }
+        }
+
+        let supported = Self::ALL.map(|(name, _)| name);
+        Err(Error::Invalid(format!(
+            "none of services supported by the plugin ({offered:?}) are supported by the kubelet ({supported:?})"
+        )))
     }
 }
 
@@ -66,7 +69,7 @@ impl DraDriver {
                 request_names: device.request_names,
                 cdi_devices: device.cdi_device_ids,
             });
-            (uid, response.error, devices.collect())
+            ClaimResult { uid, error: response.error, devices: devices.collect() }
         });
         check_results("NodePrepareResources", claims, results)
     }
@@ -79,18 +82,32 @@ impl DraDriver {
         };
         let response: NodeUnprepareResourcesResponse =
             self.peer.connection().await?.call_with_timeout(method, request(claims), CALL_TIMEOUT).await?;
-        let results = response.claims.into_iter().map(|(uid, response)| (uid, response.error, Vec::new()));
-        check_results("NodeUnprepareResources", claims, results).map(|_| ())
+
+        let results = response.claims.into_iter().map(|(uid, response)| ClaimResult {
+            uid,
+            error: response.error,
+            devices: Vec::new(),
+        });
+        check_results("NodeUnprepareResources", claims, results)?;
+        Ok(())
     }
 }
 
 fn request(claims: &[ClaimInfo]) -> NodeResourcesRequest {
-    let claim = |entry: &ClaimInfo| Claim {
-        namespace: entry.namespace.clone(),
-        uid: entry.uid.clone(),
-        name: entry.name.clone(),
-    };
-    NodeResourcesRequest { claims: claims.iter().map(claim).collect() }
+    let claims = claims.iter().map(|claim| Claim {
+        namespace: claim.namespace.clone(),
+        uid: claim.uid.clone(),
+        name: claim.name.clone(),
+    });
+    NodeResourcesRequest { claims: claims.collect() }
+}
+
+/// A driver's result for one claim.
+struct ClaimResult {
+    uid: String,
+    /// The driver's error message, which is empty on success.
+    error: String,
+    devices: Vec<PreparedDevice>,
 }
 
 /// Checks that the response has a successful result for every requested claim and for no other, and returns
@@ -98,10 +115,10 @@ fn request(claims: &[ClaimInfo]) -> NodeResourcesRequest {
 fn check_results(
     call: &str,
     claims: &[ClaimInfo],
-    results: impl Iterator<Item = (String, String, Vec<PreparedDevice>)>,
+    results: impl Iterator<Item = ClaimResult>,
 ) -> Result<DevicesByClaim> {
     let mut checked = DevicesByClaim::new();
-    for (uid, error, devices) in results {
+    for ClaimResult { uid, error, devices } in results {
         let Some(claim) = claims.iter().find(|claim| claim.uid == uid) else {
             return Err(Error::Failed(format!("{call} returned result for unknown claim UID {uid}")));
         };
@@ -126,7 +143,11 @@ mod tests {
             |uid: &str| ClaimInfo { uid: uid.into(), name: format!("claim-{uid}"), ..ClaimInfo::default() };
         let claims = [claim("a"), claim("b")];
         let validate = |results: &[(&str, &str)]| {
-            let results = results.iter().map(|(uid, error)| ((*uid).into(), (*error).into(), Vec::new()));
+            let results = results.iter().map(|&(uid, error)| ClaimResult {
+                uid: uid.into(),
+                error: error.into(),
+                devices: Vec::new(),
+            });
             check_results("Call", &claims, results)
                 .map(|response| response.len())
                 .map_err(|error| error.to_string())

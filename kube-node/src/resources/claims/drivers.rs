@@ -55,8 +55,13 @@ impl DraDriverRegistry {
 
     /// Returns each driver that has registered, and whether it has a connected instance.
     pub(super) fn connection_states(&self) -> BTreeMap<String, bool> {
-        let is_usable = |all: &Vec<Arc<DraDriver>>| all.iter().any(|driver| driver.peer.is_connected());
-        self.instances.lock().iter().map(|(name, all)| (name.clone(), is_usable(all))).collect()
+        let drivers = self.instances.lock();
+        drivers
+            .iter()
+            .map(|(name, instances)| {
+                (name.clone(), instances.iter().any(|driver| driver.peer.is_connected()))
+            })
+            .collect()
     }
 
     /// Removes a driver if it has no instances.

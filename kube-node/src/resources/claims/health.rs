@@ -45,16 +45,15 @@ impl HealthReports {
         let mut has_changed = false;
         for device in devices {
             let report = HealthReport::new(&device, now);
-            let Some(id) = device.device.filter(|id| self.0.len() < MAX_DEVICES || self.0.contains_key(id))
-            else {
-                continue;
-            };
-            has_changed |= self
-                .0
-                .get(&id)
-                .is_none_or(|old| old.health != report.health || old.message != report.message);
+            let Some(id) = device.device else { continue };
+            match self.0.get(&id) {
+                Some(old) if old.health == report.health && old.message == report.message => {}
+                None if self.0.len() >= MAX_DEVICES => continue,
+                _ => has_changed = true,
+            }
             self.0.insert(id, report);
         }
+
         let before = self.0.len();
         self.0.retain(|_, report| report.expires > now);
         has_changed || self.0.len() < before
@@ -67,22 +66,25 @@ impl HealthReports {
 
 impl HealthReport {
     fn new(device: &DeviceHealth, now: Instant) -> Self {
+        const ELLIPSIS: &str = "...";
+
         let health = match device.health {
-            1 => "Healthy",
-            2 => "Unhealthy",
+            DeviceHealth::HEALTHY => "Healthy",
+            DeviceHealth::UNHEALTHY => "Unhealthy",
             _ => "Unknown",
         };
+
         let mut message = device.message.clone();
         if message.len() > MAX_MESSAGE_BYTES {
-            message.truncate(message.floor_char_boundary(MAX_MESSAGE_BYTES - 3));
-            message.push_str("...");
+            message.truncate(message.floor_char_boundary(MAX_MESSAGE_BYTES - ELLIPSIS.len()));
+            message.push_str(ELLIPSIS);
         }
-        let seconds = u64::try_from(device.health_check_timeout_seconds).ok().filter(|seconds| *seconds > 0);
-        Self {
-            health,
-            message,
-            expires: now + seconds.map_or(DEFAULT_TIMEOUT, Duration::from_secs).min(MAX_TIMEOUT),
-        }
+
+        let timeout = match u64::try_from(device.health_check_timeout_seconds) {
+            Ok(seconds) if seconds > 0 => Duration::from_secs(seconds).min(MAX_TIMEOUT),
+            _ => DEFAULT_TIMEOUT,
+        };
+        Self { health, message, expires: now + timeout }
     }
 }
 
@@ -101,29 +103,43 @@ impl HealthWatcher {
         changed: watch::Sender<()>,
     ) -> Self {
         // Drivers that implement only the alpha service need not advertise it.
-        let method = match services.iter().any(|service| service == "v1.DRAResourceHealth") {
-            true => "/v1.DRAResourceHealth/NodeWatchResources",
-            false => "/v1alpha1.DRAResourceHealth/NodeWatchResources",
+        let method = if services.iter().any(|service| service == "v1.DRAResourceHealth") {
+            "/v1.DRAResourceHealth/NodeWatchResources"
+        } else {
+            "/v1alpha1.DRAResourceHealth/NodeWatchResources"
         };
+
         let reports = Arc::<Mutex<HealthReports>>::default();
-        let shared = Arc::clone(&reports);
-        let task = async move {
-            loop {
-                let ended = follow(&peer, method, &shared, &changed).await;
-                let dropped = std::mem::take(&mut shared.lock().0);
-                changed.send_if_modified(|()| !dropped.is_empty());
-                match ended {
-                    Err(status) if status.code() == Code::Unimplemented => return,
-                    Err(status) => tracing::debug!(%status, "the health stream of a DRA driver failed"),
-                    Ok(()) => {}
-                }
-                tokio::time::sleep(RETRY_DELAY).await;
-            }
-        };
-        Self { reports, _task: AbortOnDropHandle::new(tokio::spawn(task)) }
+        let task = tokio::spawn(watch_health(peer, method, Arc::clone(&reports), changed));
+        Self { reports, _task: AbortOnDropHandle::new(task) }
     }
 }
 
+/// Keeps a health stream open. Returns only if the driver does not implement the service.
+async fn watch_health(
+    peer: Arc<ReconnectingClient>,
+    method: &'static str,
+    reports: Arc<Mutex<HealthReports>>,
+    changed: watch::Sender<()>,
+) {
+    loop {
+        let ended = follow(&peer, method, &reports, &changed).await;
+        let dropped = std::mem::take(&mut reports.lock().0);
+        changed.send_if_modified(|()| !dropped.is_empty());
+
+        match ended {
+            Err(status) if status.code() == Code::Unimplemented => {
+                tracing::debug!("a DRA driver does not report the health of its devices");
+                return;
+            }
+            Err(status) => tracing::debug!(%status, "the health stream of a DRA driver failed"),
+            Ok(()) => {}
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+}
+
+/// Applies the reports of one stream until it ends.
 async fn follow(
     peer: &ReconnectingClient,
     method: &'static str,
@@ -133,12 +149,15 @@ async fn follow(
     let connection = peer.connection().await.map_err(|error| Status::unavailable(error.to_string()))?;
     let mut stream = connection.stream::<_, NodeWatchResourcesResponse>(method, ()).await?;
     loop {
+        // Wake up at the next expiry even without a message, so that the update drops the expired report.
         let expiry = reports.lock().next_expiry().unwrap_or_else(|| Instant::now() + MAX_TIMEOUT);
         let devices = match tokio::time::timeout_at(expiry, stream.message()).await {
             Ok(Ok(Some(response))) => response.devices,
-            Ok(ended) => return ended.map(drop),
+            Ok(Ok(None)) => return Ok(()),
+            Ok(Err(status)) => return Err(status),
             Err(_expired) => Vec::new(),
         };
+
         let has_changed = reports.lock().update(devices, Instant::now());
         changed.send_if_modified(|()| has_changed);
     }

@@ -82,6 +82,11 @@ pub(super) struct DeviceHealth {
     pub(super) message: String,
 }
 
+impl DeviceHealth {
+    pub(super) const HEALTHY: i32 = 1;
+    pub(super) const UNHEALTHY: i32 = 2;
+}
+
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
 pub(super) struct DeviceIdentifier {
     #[prost(string, tag = "1")]

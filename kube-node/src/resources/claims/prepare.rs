@@ -16,8 +16,9 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, watch};
 
 use super::{
-    cache::{ClaimInfoCache, ClaimKey},
+    cache::{ClaimInfoCache, ClaimInfoMap, ClaimKey},
     checkpoint::{ClaimInfo, EmptySetValue},
+    driver::DevicesByClaim,
     drivers::DraDriverRegistry,
     health,
     reference::{self, ClaimReference, DriverDevice, claim_references},
@@ -52,8 +53,13 @@ impl DraManager {
     /// prepared. Fails with `Invalid` if the checkpoint is corrupt.
     pub(crate) fn open(client: Client, root: Option<&Path>) -> Result<Self> {
         let cache = root.map(ClaimInfoCache::open).transpose()?;
-        let (drivers, locks, failures) = Default::default();
-        Ok(Self { client, cache, drivers, claim_locks: locks, failures })
+        Ok(Self {
+            client,
+            cache,
+            drivers: Arc::default(),
+            claim_locks: KeyedLocks::default(),
+            failures: Mutex::default(),
+        })
     }
 
     /// Returns the plugin registration handler for DRA drivers.
@@ -99,26 +105,22 @@ impl DraManager {
         for claim in claims {
             desired.insert(claim.key.clone(), self.fetch_and_validate(pod, claim).await?);
         }
+
+        // The claims are checkpointed before a driver is called, so that they are unprepared even after a crash.
         let unprepared = add_pod_to_claims(cache, &pod_ref(pod).uid, desired).await?;
         let mut responses = BTreeMap::new();
         for (driver, claims) in group_by_driver(&unprepared) {
             let response = self.drivers.get(driver)?.prepare(&claims).await?;
             responses.insert(driver, response);
         }
-        let keys: Vec<ClaimKey> = unprepared.iter().map(ClaimInfo::key).collect();
-        let mark_prepared = |entry: &mut ClaimInfo| {
-            for (name, driver) in &mut entry.drivers {
-                let response = responses.get(name.as_str()).and_then(|response| response.get(&entry.uid));
-                driver.devices = response.cloned().unwrap_or_default();
-            }
-            entry.is_prepared = true;
-        };
+
         cache
             .update(|entries| {
-                entries
-                    .iter_mut()
-                    .filter(|(key, _)| keys.contains(key))
-                    .for_each(|(_, entry)| mark_prepared(entry));
+                for claim in &unprepared {
+                    if let Some(entry) = entries.get_mut(&claim.key()) {
+                        mark_prepared(entry, &responses);
+                    }
+                }
                 Ok(())
             })
             .await
@@ -126,7 +128,7 @@ impl DraManager {
 
     /// Fetches a ResourceClaim, and checks that the pod may use it and that its drivers are registered.
     async fn fetch_and_validate(&self, pod: &Pod, claim: &ClaimReference) -> Result<ClaimInfo> {
-        let (namespace, name) = &claim.key;
+        let ClaimKey { namespace, name } = &claim.key;
         let api: Api<ResourceClaim> = Api::namespaced(self.client.clone(), namespace);
         let object = api.get(name).await.map_err(|error| {
             let reason = match error {
@@ -135,8 +137,11 @@ impl DraManager {
             };
             Error::Failed(format!("fetch ResourceClaim {name}: {reason}"))
         })?;
+
         let entry = reference::validate_claim(pod, claim, &object)?;
-        entry.drivers.keys().try_for_each(|driver| self.drivers.get(driver).map(|_| ()))?;
+        for driver in entry.drivers.keys() {
+            self.drivers.get(driver)?;
+        }
         Ok(entry)
     }
 
@@ -153,38 +158,43 @@ impl DraManager {
     pub(crate) async fn unprepare(&self, pod_uid: &str) -> Result<()> {
         self.failures.lock().remove(pod_uid);
         let Some(cache) = &self.cache else { return Ok(()) };
-        let is_used = |entry: &&ClaimInfo| entry.pods.contains_key(pod_uid);
         let used: Vec<ClaimKey> =
-            cache.read(|entries| entries.values().filter(is_used).map(ClaimInfo::key).collect());
+            cache.read(|entries| claims_of_pod(entries, pod_uid).map(ClaimInfo::key).collect());
         if used.is_empty() {
             return Ok(());
         }
+
+        // The other users are counted under the locks, since another pod may start to use a claim until then.
         let _guards = self.lock_claims(used.into_iter()).await;
-        let is_last = |entry: &&ClaimInfo| is_used(entry) && entry.pods.len() == 1;
-        let last: Vec<ClaimInfo> = cache.read(|entries| entries.values().filter(is_last).cloned().collect());
-        for (driver, claims) in group_by_driver(&last) {
+        let unshared: Vec<ClaimInfo> = cache.read(|entries| {
+            claims_of_pod(entries, pod_uid).filter(|entry| entry.pods.len() == 1).cloned().collect()
+        });
+        for (driver, claims) in group_by_driver(&unshared) {
             self.drivers.get(driver)?.unprepare(&claims).await?;
         }
-        cache
-            .update(|entries| {
-                entries.retain(|_, entry| entry.pods.remove(pod_uid).is_none() || !entry.pods.is_empty());
-                Ok(())
-            })
-            .await
+
+        remove_pod_from_claims(cache, pod_uid).await
     }
 
     /// Unprepares, in the background, the claims of pods that no longer exist.
     pub(crate) fn retain(self: &Arc<Self>, exists: impl Fn(&str) -> bool) {
         self.failures.lock().retain(|uid, _| exists(uid.as_str()));
         let Some(cache) = &self.cache else { return };
-        let users = |entries: &super::cache::ClaimInfoMap| -> BTreeSet<String> {
-            entries.values().flat_map(|entry| entry.pods.keys().cloned()).collect()
-        };
-        for uid in cache.read(users).into_iter().filter(|uid| !exists(uid)) {
+
+        let pod_uids: BTreeSet<String> =
+            cache.read(|entries| entries.values().flat_map(|entry| entry.pods.keys().cloned()).collect());
+        for uid in pod_uids {
+            if exists(&uid) {
+                continue;
+            }
             let this = Arc::clone(self);
             tokio::spawn(async move {
                 if let Err(error) = this.unprepare(&uid).await {
-                    tracing::warn!(pod = uid, %error, "failed to unprepare the ResourceClaims of a deleted pod");
+                    tracing::warn!(
+                        pod = uid,
+                        %error,
+                        "failed to unprepare the ResourceClaims of a deleted pod; they stay prepared"
+                    );
                 }
             });
         }
@@ -214,12 +224,11 @@ impl DraManager {
     pub(crate) fn add_health(&self, pod: &Pod, containers: &mut Vec<(String, Vec<ResourceStatus>)>) {
         let claims = claim_references(pod).unwrap_or_default();
         for container in &spec_of(pod).containers {
-            for used in container.resources.iter().flat_map(|resources| resources.claims.iter().flatten()) {
+            for used in reference::used_claims(container) {
                 let claim = claims.iter().find(|claim| claim.claim.as_ref() == Some(&used.name));
-                let Some(status) = claim.and_then(|claim| self.claim_health(claim, used.request.as_deref()))
-                else {
-                    continue;
-                };
+                let Some(claim) = claim else { continue };
+                let Some(status) = self.claim_health(claim, used.request.as_deref()) else { continue };
+
                 match containers.iter_mut().find(|(name, _)| *name == container.name) {
                     Some((_, statuses)) => statuses.push(status),
                     None => containers.push((container.name.clone(), vec![status])),
@@ -230,19 +239,27 @@ impl DraManager {
 
     /// Returns the health of the devices of a claim, or of one of its requests, if there are any.
     fn claim_health(&self, claim: &ClaimReference, request: Option<&str>) -> Option<ResourceStatus> {
+        let claim_name = claim.claim.as_ref()?;
         let entry = self.cache.as_ref()?.read(|entries| entries.get(&claim.key).cloned())?;
-        let devices = reference::devices_of_request(&entry, request).map(|(name, device)| {
-            let driver = self.drivers.get(name).ok();
-            let health = health::resource_health(driver.as_ref().map(|driver| &driver.health), name, device);
-            (health.resource_id.clone(), health)
-        });
+
         // A claim can hold several shares of one device, which must be listed once.
-        let devices: BTreeMap<_, _> = devices.collect();
-        let suffix =
-            request.filter(|name| !name.is_empty()).map(|name| format!("/{name}")).unwrap_or_default();
-        let name = format!("claim:{}{suffix}", claim.claim.as_ref()?);
-        (!devices.is_empty())
-            .then(|| ResourceStatus { name, resources: Some(devices.into_values().collect()) })
+        let mut health_by_id = BTreeMap::new();
+        for (driver_name, device) in reference::devices_of_request(&entry, request) {
+            // The devices of a driver that is not registered have an unknown health.
+            let driver = self.drivers.get(driver_name).ok();
+            let watcher = driver.as_ref().map(|driver| &driver.health);
+            let health = health::resource_health(watcher, driver_name, device);
+            health_by_id.insert(health.resource_id.clone(), health);
+        }
+        if health_by_id.is_empty() {
+            return None;
+        }
+
+        let name = match request {
+            Some(request) if !request.is_empty() => format!("claim:{claim_name}/{request}"),
+            _ => format!("claim:{claim_name}"),
+        };
+        Some(ResourceStatus { name, resources: Some(health_by_id.into_values().collect()) })
     }
 
     /// Returns a container's CDI device names. Fails with `NotFound` if one of its claims was never prepared.
@@ -281,6 +298,32 @@ async fn add_pod_to_claims(
         Ok(unprepared)
     })
     .await
+}
+
+/// Records that a pod no longer uses its claims, and forgets those that it was the last to use.
+async fn remove_pod_from_claims(cache: &ClaimInfoCache, pod_uid: &str) -> Result<()> {
+    cache
+        .update(|entries| {
+            entries.retain(|_, entry| {
+                let was_user = entry.pods.remove(pod_uid).is_some();
+                !was_user || !entry.pods.is_empty()
+            });
+            Ok(())
+        })
+        .await
+}
+
+fn claims_of_pod<'a>(entries: &'a ClaimInfoMap, pod_uid: &str) -> impl Iterator<Item = &'a ClaimInfo> {
+    entries.values().filter(move |entry| entry.pods.contains_key(pod_uid))
+}
+
+/// Stores the devices that each of a claim's drivers has prepared. `responses` is by driver name.
+fn mark_prepared(entry: &mut ClaimInfo, responses: &BTreeMap<&str, DevicesByClaim>) {
+    for (name, driver) in &mut entry.drivers {
+        let devices = responses.get(name.as_str()).and_then(|response| response.get(&entry.uid));
+        driver.devices = devices.cloned().unwrap_or_default();
+    }
+    entry.is_prepared = true;
 }
 
 /// Groups claims by the drivers that must prepare or unprepare them.

@@ -1,7 +1,7 @@
 //! Resolves the ResourceClaims that a pod references, and checks that it may use them. Does no I/O.
 
 use k8s_openapi::api::{
-    core::v1::{Container, Pod, PodResourceClaim},
+    core::v1::{Container, Pod, PodResourceClaim, ResourceClaim as ContainerClaim},
     resource::v1::ResourceClaim,
 };
 
@@ -30,40 +30,48 @@ pub(super) struct ClaimReference {
 /// Resolves all of a pod's `resourceClaims` to ResourceClaim objects. An entry for which no ResourceClaim had
 /// to be generated is omitted.
 pub(super) fn claim_references(pod: &Pod) -> Result<Vec<ClaimReference>> {
-    let claims = pod.spec.iter().flat_map(|spec| spec.resource_claims.iter().flatten());
-    let extended =
-        pod.status.iter().flat_map(|status| &status.extended_resource_claim_status).map(|generated| {
-            Ok(ClaimReference {
-                claim: None,
-                key: (pod_ref(pod).namespace, generated.resource_claim_name.clone()),
-                is_generated: true,
-            })
-        });
-    claims.filter_map(|claim| resolve_reference(pod, claim).transpose()).chain(extended).collect()
+    let mut references = Vec::new();
+    let claims = pod.spec.as_ref().and_then(|spec| spec.resource_claims.as_deref());
+    for claim in claims.unwrap_or_default() {
+        if let Some(reference) = resolve_reference(pod, claim)? {
+            references.push(reference);
+        }
+    }
+
+    // The claim that backs extended resources is named only in the status.
+    if let Some(status) = &pod.status
+        && let Some(extended) = &status.extended_resource_claim_status
+    {
+        let key = ClaimKey::new(&pod_ref(pod).namespace, &extended.resource_claim_name);
+        references.push(ClaimReference { claim: None, key, is_generated: true });
+    }
+    Ok(references)
 }
 
 fn resolve_reference(pod: &Pod, claim: &PodResourceClaim) -> Result<Option<ClaimReference>> {
     let pod_id = pod_ref(pod);
-    let failed =
-        |text: String| Err(Error::Failed(format!("pod \"{}/{}\"{text}", pod_id.namespace, pod_id.name)));
-    let (name, is_generated) = match (&claim.resource_claim_name, &claim.resource_claim_template_name) {
-        (Some(name), _) => (Some(name), false),
-        (None, Some(_)) => {
-            let mut generated = pod.status.iter().flat_map(|s| s.resource_claim_statuses.iter().flatten());
-            match generated.find(|generated| generated.name == claim.name) {
-                Some(generated) => (generated.resource_claim_name.as_ref(), true),
-                None => return failed(": ResourceClaim not created yet".to_owned()),
-            }
-        }
-        (None, None) => {
-            return failed(format!(
-                ", spec.resourceClaim {:?}: none of the supported fields are set",
-                claim.name
-            ));
-        }
+    if let Some(name) = &claim.resource_claim_name {
+        let key = ClaimKey::new(&pod_id.namespace, name);
+        return Ok(Some(ClaimReference { claim: Some(claim.name.clone()), key, is_generated: false }));
+    }
+    if claim.resource_claim_template_name.is_none() {
+        return Err(Error::Failed(format!(
+            "pod \"{}/{}\", spec.resourceClaim {:?}: none of the supported fields are set",
+            pod_id.namespace, pod_id.name, claim.name
+        )));
+    }
+
+    // The name of a claim that is generated from a template appears in the pod's status once the claim exists.
+    let statuses = pod.status.as_ref().and_then(|status| status.resource_claim_statuses.as_deref());
+    let Some(generated) = statuses.unwrap_or_default().iter().find(|status| status.name == claim.name) else {
+        return Err(Error::Failed(format!(
+            "pod \"{}/{}\": ResourceClaim not created yet",
+            pod_id.namespace, pod_id.name
+        )));
     };
-    let key = |name: &String| (pod_id.namespace.clone(), name.clone());
-    Ok(name.map(|name| ClaimReference { claim: Some(claim.name.clone()), key: key(name), is_generated }))
+    let Some(name) = &generated.resource_claim_name else { return Ok(None) };
+    let key = ClaimKey::new(&pod_id.namespace, name);
+    Ok(Some(ClaimReference { claim: Some(claim.name.clone()), key, is_generated: true }))
 }
 
 /// Checks that the pod may use a ResourceClaim, and returns the claim's initial cache entry.
@@ -73,31 +81,39 @@ pub(super) fn validate_claim(
     claim: &ResourceClaim,
 ) -> Result<ClaimInfo> {
     let pod_id = pod_ref(pod);
-    let (namespace, name) = reference.key.clone();
+    let ClaimKey { namespace, name } = reference.key.clone();
     let uid = claim.metadata.uid.clone().unwrap_or_default();
-    let mut owners = claim.metadata.owner_references.iter().flatten();
-    if reference.is_generated
-        && !owners.any(|owner| owner.controller == Some(true) && owner.uid == pod_id.uid)
-    {
+
+    let owners = claim.metadata.owner_references.as_deref().unwrap_or_default();
+    let is_owner = owners.iter().any(|owner| owner.controller == Some(true) && owner.uid == pod_id.uid);
+    if reference.is_generated && !is_owner {
         return Err(Error::Failed(format!(
             "ResourceClaim {namespace}/{name} was not created for pod {}/{} (pod is not owner)",
             pod_id.namespace, pod_id.name
         )));
     }
+
     let status = claim.status.as_ref();
-    let mut users = status.iter().flat_map(|status| status.reserved_for.iter().flatten());
-    if !users.any(|user| user.uid == pod_id.uid) {
+    let consumers = status.and_then(|status| status.reserved_for.as_deref()).unwrap_or_default();
+    if !consumers.iter().any(|consumer| consumer.uid == pod_id.uid) {
         return Err(Error::Failed(format!(
             "pod {} ({}) is not allowed to use ResourceClaim {name} ({uid})",
             pod_id.name, pod_id.uid
         )));
     }
+
     let Some(allocation) = status.and_then(|status| status.allocation.as_ref()) else {
         return Err(Error::Failed(format!("ResourceClaim {name}: not allocated")));
     };
-    let results = allocation.devices.iter().flat_map(|devices| devices.results.iter().flatten());
-    let drivers = results.map(|result| (result.driver.clone(), DriverState::default())).collect();
+    let results =
+        allocation.devices.as_ref().and_then(|devices| devices.results.as_deref()).unwrap_or_default();
+    let drivers = results.iter().map(|result| (result.driver.clone(), DriverState::default())).collect();
     Ok(ClaimInfo { uid, name, namespace, drivers, ..ClaimInfo::default() })
+}
+
+/// Returns the entries of a container's `resources.claims`.
+pub(super) fn used_claims(container: &Container) -> &[ContainerClaim] {
+    container.resources.as_ref().and_then(|resources| resources.claims.as_deref()).unwrap_or_default()
 }
 
 /// Returns the prepared claims that a container uses, each with the devices for that container.
@@ -108,18 +124,32 @@ pub(super) fn container_claims<'a>(
 ) -> Result<Vec<(&'a ClaimInfo, Vec<DriverDevice<'a>>)>> {
     let mut found = Vec::new();
     for reference in claim_references(pod)? {
-        let requested = container.resources.iter().flat_map(|resources| resources.claims.iter().flatten());
-        let named = requested.filter(|requested| Some(&requested.name) == reference.claim.as_ref());
-        let extended = extended_requests(pod, container).filter(|_| reference.claim.is_none());
-        for request in
-            named.map(|item| item.request.as_deref()).chain(extended.map(|item| Some(&*item.request_name)))
-        {
-            let missing = || Error::not_found("prepared ResourceClaim", &reference.key.1);
-            let entry = entries.get(&reference.key).ok_or_else(missing)?;
+        for request in used_requests(pod, container, &reference) {
+            let Some(entry) = entries.get(&reference.key) else {
+                return Err(Error::not_found("prepared ResourceClaim", &reference.key.name));
+            };
             found.push((entry, devices_of_request(entry, request).collect()));
         }
     }
     Ok(found)
+}
+
+/// Returns the names of a claim's requests that a container uses. `None` stands for the whole claim.
+fn used_requests<'a>(
+    pod: &'a Pod,
+    container: &'a Container,
+    reference: &ClaimReference,
+) -> Vec<Option<&'a str>> {
+    match &reference.claim {
+        Some(name) => used_claims(container)
+            .iter()
+            .filter(|used| used.name == *name)
+            .map(|used| used.request.as_deref())
+            .collect(),
+        None => {
+            extended_requests(pod, container).map(|mapping| Some(mapping.request_name.as_str())).collect()
+        }
+    }
 }
 
 /// Returns the prepared devices that satisfy one request of a claim, or all of them if no request is named.
@@ -158,7 +188,7 @@ mod tests {
     #[test]
     fn claim_references_resolve_by_name_or_generated_status() {
         let found: Vec<_> =
-            claim_references(&pod()).unwrap().into_iter().map(|r| (r.key.1, r.is_generated)).collect();
+            claim_references(&pod()).unwrap().into_iter().map(|r| (r.key.name, r.is_generated)).collect();
         assert_eq!(found, [("c".to_owned(), false), ("p-made-x".to_owned(), true)]);
     }
 
@@ -193,8 +223,7 @@ mod tests {
             ..Default::default()
         };
         let drivers = [("d".to_owned(), DriverState { devices: vec![device("x"), device("y")] })].into();
-        let entries =
-            [(("n".to_owned(), "made".to_owned()), ClaimInfo { drivers, ..ClaimInfo::default() })].into();
+        let entries = [(ClaimKey::new("n", "made"), ClaimInfo { drivers, ..ClaimInfo::default() })].into();
         let count = |name: &str| {
             let found =
                 container_claims(&pod, &from_value(json!({"name": name})).unwrap(), &entries).unwrap();
@@ -212,8 +241,7 @@ mod tests {
         };
         let devices = vec![device("a", &["x"]), device("b", &["y", "z"]), device("all", &[])];
         let drivers = [("d".to_owned(), DriverState { devices })].into();
-        let entries =
-            [(("n".to_owned(), "c".to_owned()), ClaimInfo { drivers, ..ClaimInfo::default() })].into();
+        let entries = [(ClaimKey::new("n", "c"), ClaimInfo { drivers, ..ClaimInfo::default() })].into();
         let check = |claims: Value, expected: &[&str]| {
             let container = from_value(json!({"name": "c", "resources": {"claims": claims}})).unwrap();
             let found = container_claims(&pod(), &container, &entries).unwrap();

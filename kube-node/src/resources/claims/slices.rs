@@ -33,16 +33,23 @@ impl ResourceSliceDeletionSchedule {
         connected: &BTreeMap<String, bool>,
         now: Instant,
     ) -> (Vec<String>, Option<Instant>) {
+        // A driver that has reconnected gets the full delay again when it next disconnects.
         self.0.retain(|name, _| connected.get(name) == Some(&false));
-        for (name, _) in connected.iter().filter(|(_, is_connected)| !**is_connected) {
-            self.0.entry(name.clone()).or_insert(Some(now + WIPING_DELAY));
+        for (name, is_connected) in connected {
+            if !is_connected {
+                self.0.entry(name.clone()).or_insert(Some(now + WIPING_DELAY));
+            }
         }
-        let due: Vec<_> = self.0.iter().filter(|(_, at)| at.is_some_and(|at| at <= now)).collect();
-        let due: Vec<String> = due.into_iter().map(|(name, _)| name.clone()).collect();
-        for name in &due {
-            self.0.insert(name.clone(), None);
+
+        let mut due = Vec::new();
+        for (name, deadline) in &mut self.0 {
+            if deadline.is_some_and(|at| at <= now) {
+                *deadline = None;
+                due.push(name.clone());
+            }
         }
-        (due, self.0.values().flatten().min().copied())
+        let next_deadline = self.0.values().flatten().min().copied();
+        (due, next_deadline)
     }
 }
 

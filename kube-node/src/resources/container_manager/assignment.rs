@@ -17,25 +17,28 @@ impl ContainerManager {
     pub(crate) async fn admit(&self, pod: &Pod) -> Option<PodRejection> {
         let manager = &self.resource_manager;
         let policies = &self.config.resource_policies;
-        let unexpected = |error: Error| PodRejection::new("UnexpectedAdmissionError", error.to_string());
         if !policies.aligns() && !needs_assignment(policies, pod) {
-            return self.devices.admit(pod).await.err().map(unexpected);
+            return self.devices.admit(pod).await.err().map(unexpected_rejection);
         }
+
         let _guard = manager.admission.lock().await;
         let started = Instant::now();
         let planned = self.plan(pod);
         self.metrics.observe_topology_admission(started.elapsed());
-        for counter in self.counters(&planned) {
-            self.metrics.count_resource_event(counter);
-        }
-        let PodPlan { assignments, affinities } = match planned {
+
+        let plan = match planned {
             Ok(plan) => plan,
-            Err(rejection) => return Some(PodRejection::new(rejection.reason(), rejection.to_string())),
+            Err(rejection) => {
+                self.count_rejection(&rejection);
+                return Some(PodRejection::new(rejection.reason(), rejection.to_string()));
+            }
         };
-        if let Err(error) = self.devices.admit_aligned(pod, &affinities).await {
-            return Some(unexpected(error));
+        self.count_plan(&plan);
+
+        if let Err(error) = self.devices.admit_aligned(pod, &plan.affinities).await {
+            return Some(unexpected_rejection(error));
         }
-        manager.record(&pod_ref(pod).uid, assignments).await.err().map(unexpected)
+        manager.record(&pod_ref(pod).uid, plan.assignments).await.err().map(unexpected_rejection)
     }
 
     /// Assigns CPUs and memory to a pod that got none at admission: a static pod, or one that started under other
@@ -46,10 +49,13 @@ impl ContainerManager {
         if manager.is_assigned(&uid) || !needs_assignment(&self.config.resource_policies, pod) {
             return Ok(());
         }
+
+        // The pod's worker and the cpuset reconciler both get here, so check again under the lock.
         let _guard = manager.admission.lock().await;
         if manager.is_assigned(&uid) {
             return Ok(());
         }
+
         let plan = self
             .plan(pod)
             .map_err(|rejection| Error::Failed(format!("{}: {rejection}", rejection.reason())))?;
@@ -79,33 +85,64 @@ impl ContainerManager {
         self.resource_manager.plan(&pod_ref(pod).uid, pod, self.devices.numa_inventory(pod))
     }
 
-    /// Returns the counters that an admission increments, once for each increment.
-    fn counters(&self, planned: &Result<PodPlan, Rejection>) -> Vec<ResourceCounter> {
-        use ResourceCounter::{
-            Aligned, CpuErrors, CpuRequests, MemoryErrors, MemoryRequests, Misaligned, TopologyErrors,
-        };
+    /// Updates the resource managers' metrics for a pod that could be placed.
+    fn count_plan(&self, plan: &PodPlan) {
         let policies = &self.config.resource_policies;
-        let scope = if policies.topology_scope == TopologyManagerScope::Pod { "pod" } else { "container" };
-        let is_single_node = policies.topology_manager == TopologyManagerPolicy::SingleNumaNode;
-        let plan = match planned {
-            Ok(plan) => plan,
-            Err(Rejection::Topology) if is_single_node => {
-                return vec![TopologyErrors, Misaligned(scope, "numa_node")];
+        for assignment in &plan.assignments {
+            if !assignment.cpus.is_empty() {
+                self.metrics.count_resource_event(ResourceCounter::CpuRequests);
+                if policies.full_cores_only {
+                    self.metrics.count_resource_event(ResourceCounter::Aligned("container", "physical_cpu"));
+                }
             }
-            Err(Rejection::Topology) => return vec![TopologyErrors],
-            Err(Rejection::TooFewCpus { .. }) => return vec![CpuRequests, CpuErrors],
-            Err(Rejection::TooLittleMemory) => return vec![MemoryRequests, MemoryErrors],
-            Err(_) => return vec![CpuRequests, CpuErrors, Misaligned("container", "physical_cpu")],
-        };
-        let with_cpus = plan.assignments.iter().filter(|one| !one.cpus.is_empty()).count();
-        let with_memory = plan.assignments.iter().filter(|one| !one.memory.nodes.is_empty()).count();
-        let aligned = if scope == "pod" { plan.affinities.len().min(1) } else { plan.affinities.len() };
-        let counts = [
-            (CpuRequests, with_cpus),
-            (MemoryRequests, with_memory),
-            (Aligned("container", "physical_cpu"), if policies.full_cores_only { with_cpus } else { 0 }),
-            (Aligned(scope, "numa_node"), if is_single_node { aligned } else { 0 }),
-        ];
-        counts.into_iter().flat_map(|(counter, count)| std::iter::repeat_n(counter, count)).collect()
+            if !assignment.memory.nodes.is_empty() {
+                self.metrics.count_resource_event(ResourceCounter::MemoryRequests);
+            }
+        }
+
+        // Only this policy guarantees an alignment to NUMA nodes. With the pod scope, a pod counts once.
+        if policies.topology_manager == TopologyManagerPolicy::SingleNumaNode {
+            let is_pod_scope = policies.topology_scope == TopologyManagerScope::Pod;
+            let aligned = if is_pod_scope { plan.affinities.len().min(1) } else { plan.affinities.len() };
+            for _ in 0..aligned {
+                self.metrics.count_resource_event(ResourceCounter::Aligned(self.scope_label(), "numa_node"));
+            }
+        }
     }
+
+    /// Updates the resource managers' metrics for a pod that could not be placed.
+    fn count_rejection(&self, rejection: &Rejection) {
+        use ResourceCounter::{
+            CpuErrors, CpuRequests, MemoryErrors, MemoryRequests, Misaligned, TopologyErrors,
+        };
+
+        let policy = &self.config.resource_policies.topology_manager;
+        let counters = match rejection {
+            Rejection::Topology if *policy == TopologyManagerPolicy::SingleNumaNode => {
+                vec![TopologyErrors, Misaligned(self.scope_label(), "numa_node")]
+            }
+            Rejection::Topology => vec![TopologyErrors],
+            Rejection::TooFewCpus { .. } => vec![CpuRequests, CpuErrors],
+            Rejection::TooLittleMemory => vec![MemoryRequests, MemoryErrors],
+            Rejection::PartialCore { .. } | Rejection::TooFewCores { .. } => {
+                vec![CpuRequests, CpuErrors, Misaligned("container", "physical_cpu")]
+            }
+        };
+        for counter in counters {
+            self.metrics.count_resource_event(counter);
+        }
+    }
+
+    /// Returns the topology manager's scope as a metric label.
+    fn scope_label(&self) -> &'static str {
+        if self.config.resource_policies.topology_scope == TopologyManagerScope::Pod {
+            "pod"
+        } else {
+            "container"
+        }
+    }
+}
+
+fn unexpected_rejection(error: Error) -> PodRejection {
+    PodRejection::new("UnexpectedAdmissionError", error.to_string())
 }

@@ -33,17 +33,40 @@ struct CgroupReconciler<'a> {
     capacity: Capacity,
 }
 
+/// The node's Burstable pods that have not terminated.
+#[derive(PartialEq, Eq)]
+struct BurstablePods {
+    cgroups: Vec<String>,
+    /// Their total allocated CPU, in millicores.
+    cpu_millis: i64,
+}
+
+/// The outcome of applying the node allocatable limits.
+#[derive(PartialEq, Eq)]
+enum Enforcement {
+    Applied,
+    /// The error is kept as the text for the Event, so that a repeated failure is recorded once.
+    Failed(String),
+}
+
 /// Reconciles all cgroups every [`Config::relist`], and CPU weights and protected
 /// memory whenever pods change. Returns only if pods do not run in this host's cgroups.
 pub(crate) async fn run_cgroup_reconciler(manager: &ContainerManager, table: &PodTable, capacity: Capacity) {
     let Some(tree) = open_cgroup_tree(manager).await else { return };
-    set_oom_score_adj(manager.config.oom_score_adj);
+    if let Some(score) = manager.config.oom_score_adj {
+        set_oom_score_adj(score);
+    }
+
     let reconciler = CgroupReconciler { manager, table, tree, capacity };
     let mut last_outcome = None;
     loop {
-        let outcome = reconciler.reconcile_node_cgroups().await.map_err(|error| error.to_string());
+        let outcome = match reconciler.reconcile_node_cgroups().await {
+            Ok(()) => Enforcement::Applied,
+            Err(error) => Enforcement::Failed(error.to_string()),
+        };
         if last_outcome.as_ref() != Some(&outcome) {
-            record_enforcement(manager, last_outcome.insert(outcome));
+            record_enforcement(manager, &outcome);
+            last_outcome = Some(outcome);
         }
         reconciler.reconcile_pod_cgroups().await;
 
@@ -61,8 +84,7 @@ pub(crate) async fn memory_enforcement(config: &Config, runtime: &dyn Runtime) -
         return MemoryEnforcement::Absent;
     }
 
-    let detect = || CgroupTree::open(CgroupDriver::Cgroupfs).is_some_and(|tree| tree.enforces_memory());
-    if !tokio::task::spawn_blocking(detect).await.unwrap_or(false) {
+    if !tokio::task::spawn_blocking(can_limit_memory).await.unwrap_or(false) {
         return MemoryEnforcement::Absent;
     }
     match timeout(RUNTIME_TIMEOUT, runtime.capabilities("")).await {
@@ -71,30 +93,35 @@ pub(crate) async fn memory_enforcement(config: &Config, runtime: &dyn Runtime) -
     }
 }
 
-/// Records the outcome of applying the node allocatable limits as an event.
-fn record_enforcement(manager: &ContainerManager, outcome: &Result<(), String>) {
-    let (level, reason, message) = match outcome {
-        Ok(()) => (
-            Level::Normal,
-            "NodeAllocatableEnforced",
-            "Updated Node Allocatable limit across pods".to_owned(),
-        ),
-        Err(error) => {
-            tracing::warn!(error, "failed to update the node's cgroups");
-            let message = format!("Failed to update Node Allocatable Limits: {error}");
-            (Level::Warning, "FailedNodeAllocatableEnforcement", message)
-        }
-    };
-    manager.events.node(&manager.config.node_name, level, reason, message);
+/// Returns whether this process can set memory limits. Does blocking I/O.
+fn can_limit_memory() -> bool {
+    CgroupTree::open(CgroupDriver::Cgroupfs).is_some_and(|tree| tree.enforces_memory())
 }
 
+/// Records the outcome of applying the node allocatable limits as an event.
+fn record_enforcement(manager: &ContainerManager, outcome: &Enforcement) {
+    let node = &manager.config.node_name;
+    match outcome {
+        Enforcement::Applied => {
+            let message = "Updated Node Allocatable limit across pods".to_owned();
+            manager.events.node(node, Level::Normal, "NodeAllocatableEnforced", message);
+        }
+        Enforcement::Failed(error) => {
+            tracing::warn!(error, "failed to update the node's cgroups, retrying periodically");
+            let message = format!("Failed to update Node Allocatable Limits: {error}");
+            manager.events.node(node, Level::Warning, "FailedNodeAllocatableEnforcement", message);
+        }
+    }
+}
+
+/// Waits for the runtime to report its cgroup driver. Returns `None` if there are no cgroups to manage.
 async fn open_cgroup_tree(manager: &ContainerManager) -> Option<CgroupTree> {
     if manager.config.files == PodFilesMode::Skip {
         return None;
     }
     loop {
         match manager.runtime.capabilities("").await {
-            Ok(capabilities) => return CgroupTree::open(capabilities.cgroups?),
+            Ok(capabilities) => return capabilities.cgroups.and_then(CgroupTree::open),
             Err(error) => tracing::debug!(%error, "waiting for the runtime's cgroup driver"),
         }
         sleep(Duration::from_secs(1)).await;
@@ -102,9 +129,8 @@ async fn open_cgroup_tree(manager: &ContainerManager) -> Option<CgroupTree> {
 }
 
 /// Sets this process's `oom_score_adj`, so that the OOM killer picks it last.
-fn set_oom_score_adj(score: Option<i32>) {
-    if let Some(Err(error)) = score.map(|score| std::fs::write("/proc/self/oom_score_adj", score.to_string()))
-    {
+fn set_oom_score_adj(score: i32) {
+    if let Err(error) = std::fs::write("/proc/self/oom_score_adj", score.to_string()) {
         // Lowering the score needs `CAP_SYS_RESOURCE`, which a containerized node may lack.
         tracing::debug!(%error, "failed to set the kubelet's OOM score");
     }
@@ -156,57 +182,60 @@ impl CgroupReconciler<'_> {
     }
 
     fn protected_memory(&self) -> MemoryRequests {
-        let requested = |class| {
-            let pods = self.table.matching(|pod| pod.qos == class && !pod.is_terminal);
-            pods.iter().map(|pod| pod.summary().memory_bytes).fold(0, i64::saturating_add)
+        let requests = MemoryRequests {
+            guaranteed: self.requested_memory(QosClass::Guaranteed),
+            burstable: self.requested_memory(QosClass::Burstable),
         };
-        let all = MemoryRequests {
-            guaranteed: requested(QosClass::Guaranteed),
-            burstable: requested(QosClass::Burstable),
-        };
-        all.protected(&self.manager.config.resource_policies)
+        requests.protected(&self.manager.config.resource_policies)
     }
 
-    /// Returns the cgroups of the node's Burstable pods and their total allocated CPU in millicores.
-    fn burstable_pods(&self) -> (Vec<String>, i64) {
+    fn requested_memory(&self, class: QosClass) -> i64 {
+        let pods = self.table.matching(|pod| pod.qos == class && !pod.is_terminal);
+        pods.iter().map(|pod| pod.summary().memory_bytes).fold(0, i64::saturating_add)
+    }
+
+    fn burstable_pods(&self) -> BurstablePods {
         let pods = self.table.matching(|pod| pod.qos == QosClass::Burstable && !pod.is_terminal);
-        let groups = pods.iter().map(|pod| {
+        let cgroups = pods.iter().map(|pod| {
             self.manager.config.cgroup_path(&pod_cgroup_path(&pod.summary().pod_ref.uid, QosClass::Burstable))
         });
-        (
-            groups.collect(),
-            pods.iter().map(|pod| pod.summary().allocated_cpu_millis).fold(0, i64::saturating_add),
-        )
+        let cpu_millis =
+            pods.iter().map(|pod| pod.summary().allocated_cpu_millis).fold(0, i64::saturating_add);
+        BurstablePods { cgroups: cgroups.collect(), cpu_millis }
     }
 
     /// Updates the Burstable cgroup. Other clusters on this host share it, so their pods count towards the CPU
     /// weight too, and all kubelets write the same one.
-    async fn update_burstable(
-        &self,
-        (own, cpu_millis): &(Vec<String>, i64),
-        requests: MemoryRequests,
-    ) -> Result<()> {
+    async fn update_burstable(&self, pods: &BurstablePods, requests: MemoryRequests) -> Result<()> {
         let group = self.manager.config.cgroup_path(BURSTABLE);
-        let foreign = self.tree.foreign_shares(&group, own).await?;
+        let foreign = self.tree.foreign_shares(&group, &pods.cgroups).await?;
         let unified = requests.burstable_settings();
-        self.ensure(&group, &Resources { unified, ..plan::qos_resources(*cpu_millis, foreign) }).await
+        self.ensure(&group, &Resources { unified, ..plan::qos_resources(pods.cpu_millis, foreign) }).await
     }
 
+    /// Updates the CPU weights and the protected memory whenever the pods change. Errors are ignored, since the
+    /// next full cgroup reconciliation reports them.
     async fn update_weights_until(&self, deadline: Instant) {
-        let mut applied = None;
         let mut applied_to_kubepods = None;
+        let mut applied_to_burstable = None;
         while timeout_at(deadline, self.table.changed()).await.is_ok() && Instant::now() < deadline {
             let pods = self.burstable_pods();
             let requests = self.protected_memory();
+
             let inputs = (requests, self.control_plane_cgroup());
-            // Ignore errors, since the next full cgroup reconciliation reports them.
-            if applied_to_kubepods != Some(inputs) && self.update_kubepods(requests).await.is_ok() {
-                applied = None;
+            if applied_to_kubepods != Some(inputs)
+                && let Ok(()) = self.update_kubepods(requests).await
+            {
                 applied_to_kubepods = Some(inputs);
+                // The Burstable cgroup depends on the memory requests too.
+                applied_to_burstable = None;
             }
-            if applied.as_ref() != Some(&pods) && self.update_burstable(&pods, requests).await.is_ok() {
-                applied = Some(pods);
+            if applied_to_burstable.as_ref() != Some(&pods)
+                && let Ok(()) = self.update_burstable(&pods, requests).await
+            {
+                applied_to_burstable = Some(pods);
             }
+
             sleep(WEIGHT_UPDATE_INTERVAL).await;
         }
     }
@@ -224,16 +253,19 @@ impl CgroupReconciler<'_> {
             // Skip the pod instead of waiting while a resize is in progress, because its worker manages the
             // cgroup then.
             let Ok(_guard) = self.manager.cgroup_lock.try_write() else { continue };
-            let Some(pod) =
-                self.table.get(&stored.summary().pod_ref.uid).filter(|pod| is_resize_settled(pod))
-            else {
+
+            // Read the pod again under the lock, since it may have been resized after it was listed.
+            let pod_ref = &stored.summary().pod_ref;
+            let Some(pod) = self.table.get(&pod_ref.uid) else { continue };
+            if !is_resize_settled(&pod) {
                 continue;
-            };
+            }
+
             let group = self.manager.config.cgroup_path(&cgroup_parent(&pod));
             if self.tree.exists(&group).await
                 && let Err(error) = self.update_pod(&group, self.manager.pod_resources(&pod)).await
             {
-                tracing::warn!(pod = %stored.summary().pod_ref, %error, "failed to reconcile the pod's cgroup");
+                tracing::warn!(pod = %pod_ref, %error, "failed to reconcile the pod's cgroup, and will retry");
             }
         }
     }

@@ -40,15 +40,17 @@ impl ContainerManager {
                 }
                 _ = ticks.tick() => self.assign_running_pods(table, &mut checked).await,
                 Ok(()) = stages.changed() => {
+                    // If this releases anything, it notifies `changed`, and the containers are updated then.
                     manager.release_terminated(&self.stages);
                     continue;
                 }
             }
+
             if policies.pins_cpus() {
                 self.metrics.set_cpu_pools(manager.cpu_pools());
             }
             if let Err(error) = self.update_containers().await {
-                tracing::warn!(%error, "failed to update the containers' cpusets");
+                tracing::warn!(%error, "failed to update the containers' cpusets, and will retry");
             }
         }
     }
@@ -57,13 +59,16 @@ impl ContainerManager {
     /// further attempt, or have had their warning.
     async fn assign_running_pods(&self, table: &PodTable, checked: &mut BTreeSet<PodUid>) {
         checked.retain(|uid| self.stages.is_running(uid.as_str()));
+
         let started = table
             .matching(|pod| pod.qos == QosClass::Guaranteed && pod.start_time.is_some() && !pod.is_terminal);
         for stored in started {
             let uid = stored.summary().pod_ref.uid.as_str();
-            if !self.stages.is_running(uid) || !checked.insert(PodUid::from(uid)) {
+            if !self.stages.is_running(uid) || checked.contains(uid) {
                 continue;
             }
+            checked.insert(PodUid::from(uid));
+
             let pod = stored.get();
             let allocated = with_allocation(&pod, &initial_allocation(&pod));
             if let Err(error) = self.assign_if_missing(&allocated).await {
@@ -92,10 +97,13 @@ impl ContainerManager {
             // The outcome is unknown if this future is dropped during the update.
             applied.remove(&container.id);
             match self.runtime.update_container(&container.id, &cpuset).await {
-                Ok(()) => _ = applied.insert(container.id, cpuset),
+                Ok(()) => {
+                    applied.insert(container.id, cpuset);
+                }
+                // The container has exited or been removed since it was listed.
                 Err(Error::NotFound { .. } | Error::Conflict(_)) => {}
                 Err(error) => {
-                    tracing::warn!(container = %container.id, %error, "failed to update the cpuset")
+                    tracing::warn!(container = %container.id, %error, "failed to update a cpuset, and will retry");
                 }
             }
         }

@@ -7,9 +7,10 @@ use kube_node_host::cgroup::CgroupHierarchies;
 
 use super::ContainerManager;
 use crate::{
-    Capacity, Error, PodFilesMode, Result,
+    Capacity, PodFilesMode, Result,
     host::blocking::blocking,
     pod::{
+        isolation::unsupported_feature,
         quantity,
         resources::{container_resources, memory_high, pod_request, pod_resources, with_cfs_period},
         spec::pod_ref,
@@ -19,6 +20,7 @@ use crate::{
     resources::{
         cgroups::{SWAP_MAX, container_protection, pod_settings, swap_limit},
         host_memory::HostMemory,
+        resource_managers::NO_CPU_QUOTA,
     },
     seam::{Resources, RuntimeCapabilities},
 };
@@ -55,27 +57,32 @@ impl ContainerManager {
 
     /// Returns a rejection if the pod's huge pages do not fit alongside those of the others.
     pub(crate) fn check_huge_pages(&self, pod: &Pod, others: &[CompressiblePod]) -> Option<PodRejection> {
-        huge_page_requests(pod).into_iter().find_map(|(name, requested)| {
+        for (name, requested) in huge_page_requests(pod) {
             let capacity = HostMemory::read(&self.config).huge_pages.get(&name).copied().unwrap_or(0);
             let requests = others.iter().map(|other| pod_request(&other.get(), &name, quantity::value));
             let used = requests.fold(0, i64::saturating_add);
 
             let usage = ResourceUsage { name: &name, requested, used, capacity };
-            usage.is_exceeded().then(|| usage.rejection(out_of_huge_pages(&name)))
-        })
+            if usage.is_exceeded() {
+                return Some(usage.rejection(out_of_huge_pages(&name)));
+            }
+        }
+        None
     }
 
     /// Returns the CPU weight and limits of the pod-level cgroup.
     pub(crate) fn pod_resources(&self, pod: &Pod) -> Resources {
         let own = with_cfs_period(pod_resources(pod), pod, None, self.config.cpu_cfs_quota_period);
         let is_exclusive = self.resource_manager.has_exclusive_cpus(&pod_ref(pod).uid);
-        let huge_pages = huge_page_requests(pod).into_iter();
+        let hugepage_limits = huge_page_requests(pod)
+            .into_iter()
+            .map(|(name, bytes)| (page_size(&name), bytes.unsigned_abs()))
+            .collect();
+
         Resources {
-            cpu_quota: if is_exclusive { Some(-1) } else { own.cpu_quota },
+            cpu_quota: if is_exclusive { Some(NO_CPU_QUOTA) } else { own.cpu_quota },
             pids_limit: self.fixed_pids_limit(),
-            hugepage_limits: huge_pages
-                .map(|(name, bytes)| (page_size(&name), bytes.unsigned_abs()))
-                .collect(),
+            hugepage_limits,
             unified: pod_settings(&self.config.resource_policies, pod),
             ..own
         }
@@ -85,22 +92,29 @@ impl ContainerManager {
     pub(crate) async fn container_resources(&self, pod: &Pod, container: &Container) -> Result<Resources> {
         let own = container_resources(pod, container, self.capacity.memory_bytes);
         let mut resources = with_cfs_period(own, pod, Some(container), self.config.cpu_cfs_quota_period);
+
+        // A quota could only throttle a container below the exclusive CPUs that it owns.
         if !self.resource_manager.assignment(&pod_ref(pod).uid, &container.name).cpus.is_empty() {
-            resources.cpu_quota = Some(-1);
+            resources.cpu_quota = Some(NO_CPU_QUOTA);
         }
         if self.config.files == PodFilesMode::Skip {
             return Ok(resources);
         }
+
         let support = blocking(|| Ok(CgroupSupport::detect())).await?;
         let host = HostMemory::read(&self.config);
+
         // A container gets no huge pages of the sizes that it does not request.
-        for name in host.huge_pages.keys().filter(|_| support.limits_huge_pages) {
-            resources.hugepage_limits.entry(page_size(name)).or_insert(0);
+        if support.limits_huge_pages {
+            for name in host.huge_pages.keys() {
+                resources.hugepage_limits.entry(page_size(name)).or_insert(0);
+            }
         }
+
         // Runtimes reject these settings on cgroup v1.
         if support.is_unified {
-            resources.unified =
-                self.unified_settings(pod, container, support.limits_swap.then_some(host.swap_bytes));
+            let swap = if support.limits_swap { Some(host.swap_bytes) } else { None };
+            resources.unified = self.unified_settings(pod, container, swap);
         }
         Ok(resources)
     }
@@ -112,34 +126,40 @@ impl ContainerManager {
         container: &Container,
         swap: Option<i64>,
     ) -> BTreeMap<String, String> {
-        let config = &self.config;
         let policies = &self.config.resource_policies;
-        let high = |factor| {
-            let bytes = memory_high(pod, container, self.allocatable().memory_bytes, factor);
-            bytes.map_or("max".to_owned(), |bytes| bytes.to_string())
-        };
-        let swap = swap.map(|swap| swap_limit(policies, pod, container, self.capacity.memory_bytes, swap));
-        let files = [
-            ("memory.oom.group", (!config.single_process_oom_kill).then(|| "1".to_owned())),
-            ("memory.high", config.memory_throttling_factor.map(high)),
-            (SWAP_MAX, swap.map(|bytes| bytes.to_string())),
-        ];
-        let files = files.into_iter().filter_map(|(file, value)| Some((file.to_owned(), value?)));
-        files.chain(container_protection(policies, pod, container)).collect()
+        let mut settings = BTreeMap::new();
+
+        if !self.config.single_process_oom_kill {
+            settings.insert("memory.oom.group".to_owned(), "1".to_owned());
+        }
+        if let Some(factor) = self.config.memory_throttling_factor {
+            let value = match memory_high(pod, container, self.allocatable().memory_bytes, factor) {
+                Some(bytes) => bytes.to_string(),
+                None => "max".to_owned(),
+            };
+            settings.insert("memory.high".to_owned(), value);
+        }
+        if let Some(swap) = swap {
+            let bytes = swap_limit(policies, pod, container, self.capacity.memory_bytes, swap);
+            settings.insert(SWAP_MAX.to_owned(), bytes.to_string());
+        }
+        if let Some((file, value)) = container_protection(policies, pod, container) {
+            settings.insert(file, value);
+        }
+        settings
     }
 }
 
 /// Fails if the runtime would run a container without its cpuset or its limit of huge pages.
 pub(crate) fn check_runtime_support(resources: &Resources, supported: &RuntimeCapabilities) -> Result<()> {
     let has_cpuset = !resources.cpuset_cpus.is_empty() || !resources.cpuset_mems.is_empty();
-    let missing = if has_cpuset && !supported.cpusets {
-        "cpusets, which the static CPU and memory policies need"
-    } else if resources.hugepage_limits.values().any(|bytes| *bytes > 0) && !supported.hugepage_limits {
-        "limits of huge pages"
-    } else {
-        return Ok(());
-    };
-    Err(Error::Invalid(format!("the runtime does not support {missing}")))
+    if has_cpuset && !supported.cpusets {
+        return Err(unsupported_feature("cpusets, which the static CPU and memory policies need"));
+    }
+    if resources.hugepage_limits.values().any(|bytes| *bytes > 0) && !supported.hugepage_limits {
+        return Err(unsupported_feature("limits of huge pages"));
+    }
+    Ok(())
 }
 
 fn page_size(resource: &str) -> String {
@@ -149,11 +169,14 @@ fn page_size(resource: &str) -> String {
 /// Returns the bytes of huge pages that a pod requests, by resource name. They always come with a limit.
 fn huge_page_requests(pod: &Pod) -> BTreeMap<String, i64> {
     let Some(spec) = &pod.spec else { return BTreeMap::new() };
+
+    // A page size can be named by a container, by the pod-level resources, or by the overhead.
     let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
-    let all = containers.flat_map(|container| &container.resources).chain(&spec.resources);
-    let names = all.flat_map(|resources| &resources.limits).chain(&spec.overhead).flat_map(BTreeMap::keys);
-    let names = names.filter(|name| name.starts_with(HUGE_PAGES_PREFIX));
-    names
+    let requirements = containers.filter_map(|container| container.resources.as_ref()).chain(&spec.resources);
+    let lists = requirements.filter_map(|resources| resources.limits.as_ref()).chain(&spec.overhead);
+    lists
+        .flat_map(BTreeMap::keys)
+        .filter(|name| name.starts_with(HUGE_PAGES_PREFIX))
         .map(|name| (name.clone(), pod_request(pod, name, quantity::value)))
         .filter(|(_, bytes)| *bytes > 0)
         .collect()

@@ -84,10 +84,12 @@ impl ContainerManager {
         let headrooms = budget.headrooms(&pods, free);
         self.pid_headrooms.lock().clone_from(&headrooms);
 
+        // A failure for one pod does not keep the others from being limited. The first error is returned.
         let mut result = Ok(());
         for pod in &pods {
             if let Some(limit) = budget.limit(pod.used, headrooms.get(&pod.namespace).copied()) {
-                result = result.and(tree.limit_pids(&pod.cgroup, limit).await);
+                let limited = tree.limit_pids(&pod.cgroup, limit).await;
+                result = result.and(limited);
             }
         }
         result

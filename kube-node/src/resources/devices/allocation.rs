@@ -1,6 +1,10 @@
 //! A device plugin's answer to `Allocate`, and its effect on a container.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    path::PathBuf,
+};
 
 use serde::{Deserialize, Serialize};
 
@@ -30,19 +34,10 @@ impl DeviceAllocation {
         from: ContainerAllocateResponse,
         options: DevicePluginOptions,
     ) -> Self {
-        let mount = |mount: messages::Mount| seam::Mount {
-            host_path: mount.host_path.into(),
-            container_path: mount.container_path.into(),
-            read_only: mount.read_only,
-            ..seam::Mount::default()
-        };
-        let device = |device: messages::DeviceSpec| seam::Device {
-            host_path: device.host_path.into(),
-            container_path: device.container_path.into(),
-            permissions: device.permissions,
-        };
+        // The variables arrive in a hash map, whose order is random.
         let mut envs: Vec<_> = from.envs.into_iter().collect();
         envs.sort_unstable();
+
         Self {
             resource: resource.to_owned(),
             ids,
@@ -71,24 +66,44 @@ impl ContainerDevices {
 
     /// Adds the mounts, devices and annotations to a container's configuration.
     pub(crate) fn apply(&self, config: &mut ContainerConfig) {
-        use std::mem::take;
-        let all = || self.0.iter();
-        let mounts = all().flat_map(|it| &it.mounts);
-        let devices = all().flat_map(|it| &it.devices);
-        config.mounts = prepend(mounts, take(&mut config.mounts), |mount| mount.container_path.clone());
-        config.devices = prepend(devices, take(&mut config.devices), |device| {
-            let has_path = !device.container_path.as_os_str().is_empty();
-            if has_path { device.container_path.clone() } else { device.host_path.clone() }
-        });
-        config.cdi_devices =
-            prepend(all().flat_map(|it| &it.cdi_devices), take(&mut config.cdi_devices), String::clone);
-        for (key, value) in all().flat_map(|it| &it.annotations) {
+        let mounts = self.0.iter().flat_map(|allocation| &allocation.mounts);
+        config.mounts = prepend(mounts, mem::take(&mut config.mounts), |mount| mount.container_path.clone());
+
+        let devices = self.0.iter().flat_map(|allocation| &allocation.devices);
+        config.devices = prepend(devices, mem::take(&mut config.devices), path_in_container);
+
+        let cdi_devices = self.0.iter().flat_map(|allocation| &allocation.cdi_devices);
+        config.cdi_devices = prepend(cdi_devices, mem::take(&mut config.cdi_devices), String::clone);
+
+        for (key, value) in self.0.iter().flat_map(|allocation| &allocation.annotations) {
             config.annotations.entry(key.clone()).or_insert_with(|| value.clone());
         }
     }
 }
 
-/// Puts those of `added` whose key is new before `own`.
+fn mount(from: messages::Mount) -> seam::Mount {
+    seam::Mount {
+        host_path: from.host_path.into(),
+        container_path: from.container_path.into(),
+        read_only: from.read_only,
+        ..seam::Mount::default()
+    }
+}
+
+fn device(from: messages::DeviceSpec) -> seam::Device {
+    seam::Device {
+        host_path: from.host_path.into(),
+        container_path: from.container_path.into(),
+        permissions: from.permissions,
+    }
+}
+
+/// Returns a device's path in the container, which defaults to its path on the host.
+fn path_in_container(device: &seam::Device) -> PathBuf {
+    if device.container_path.is_empty() { device.host_path.clone() } else { device.container_path.clone() }
+}
+
+/// Puts the items of `added` before `own`, skipping any whose key is in `own` or in an earlier item.
 fn prepend<'a, T: Clone + 'a, K: Ord>(
     added: impl Iterator<Item = &'a T>,
     own: Vec<T>,

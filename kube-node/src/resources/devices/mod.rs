@@ -5,11 +5,17 @@
 //! extended resources. A new pod is allocated its devices at admission, from a single NUMA node if one has
 //! enough, and keeps them across container and kubelet restarts.
 //!
-//! `messages` holds the protobuf types, `name` validates resource names, `plugin` is the gRPC client, and
-//! `registration` is the registration server. `selection` picks devices, `manager` tracks allocations,
-//! `allocation` applies them to a container, and `queries` exposes them to other components.
-//! `topology` aligns them with a container's CPUs and memory.
+//! | module | purpose |
+//! |---|---|
+//! | `manager` | [`DeviceManager`]: tracks plugins and allocations, and checkpoints them |
+//! | `registration`, `name` | the registration server, and the validation of resource names |
+//! | `plugin`, `messages` | the gRPC client for one plugin |
+//! | `admission`, `selection` | allocate devices to a new pod |
+//! | `topology` | aligns devices with a container's CPUs and memory |
+//! | `allocation` | applies an allocation to a container |
+//! | `queries` | exposes devices and their health to other components |
 
+mod admission;
 mod allocation;
 mod manager;
 mod messages;
@@ -23,4 +29,4 @@ mod tests;
 mod topology;
 
 pub(crate) use manager::DeviceManager;
-pub(crate) use queries::DeviceWithTopology;
+pub(crate) use queries::{DeviceCount, DeviceWithTopology};

@@ -97,15 +97,13 @@ impl DevicePluginClient {
     pub(super) async fn allocate(&self, ids: Vec<String>) -> Result<ContainerAllocateResponse> {
         let request = ContainerDeviceIds { containers: vec![DeviceIds { ids }] };
         let response: AllocateResponse = self.call("/v1beta1.DevicePlugin/Allocate", request).await?;
-        response
-            .containers
-            .into_iter()
-            .next()
-            .ok_or_else(|| Error::Failed("device plugin: no allocation".to_owned()))
+        let allocation = response.containers.into_iter().next();
+        allocation.ok_or_else(|| Error::Failed("device plugin: no allocation".to_owned()))
     }
 
     /// Calls `PreStartContainer` before a container with these devices starts.
     pub(super) async fn pre_start(&self, ids: Vec<String>) -> Result<()> {
-        self.call("/v1beta1.DevicePlugin/PreStartContainer", DeviceIds { ids }).await.map(|_: Empty| ())
+        let _: Empty = self.call("/v1beta1.DevicePlugin/PreStartContainer", DeviceIds { ids }).await?;
+        Ok(())
     }
 }

@@ -28,13 +28,23 @@ const REGISTER_METHOD: &str = "/v1beta1.Registration/Register";
 /// Binds the registration socket in `dir`, after removing all sockets there, including the plugins'. Plugins
 /// watch either their own socket or the kubelet's, and register again when it is removed.
 pub(super) fn listen(dir: &Path) -> Result<UnixListener> {
-    let entries = dir.read_dir().into_iter().flatten().flatten();
-    for socket in entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_socket())) {
-        if let Err(error) = std::fs::remove_file(socket.path()) {
-            tracing::warn!(socket = %socket.path().display(), %error, "failed to remove a device plugin's socket");
+    remove_sockets(dir);
+    rpc::listen(&dir.join(SOCKET))
+}
+
+fn remove_sockets(dir: &Path) {
+    // This is best-effort. If the directory is unusable, binding the kubelet's socket reports that.
+    let Ok(entries) = dir.read_dir() else { return };
+    for entry in entries.flatten() {
+        let is_socket = entry.file_type().is_ok_and(|kind| kind.is_socket());
+        if is_socket && let Err(error) = std::fs::remove_file(entry.path()) {
+            tracing::warn!(
+                socket = %entry.path().display(),
+                %error,
+                "failed to remove a device plugin's socket, so the plugin may not register again"
+            );
         }
     }
-    rpc::listen(&dir.join(SOCKET))
 }
 
 /// Serves registration requests. Never returns.
@@ -47,14 +57,14 @@ async fn handle(devices: Arc<DeviceManager>, request: http::Request<Incoming>) -
     if request.uri().path() != REGISTER_METHOD {
         return Status::unimplemented("only Register is implemented").into_http();
     }
-    let register = move |register: RegisterRequest| {
-        let devices = Arc::clone(&devices);
-        async move {
-            let registered = devices.register(register).await;
-            registered.map(|()| Empty {}).map_err(|error| Status::unknown(error.to_string()))
-        }
-    };
-    rpc::unary(request, register).await
+    rpc::unary(request, move |message: RegisterRequest| register(Arc::clone(&devices), message)).await
+}
+
+async fn register(devices: Arc<DeviceManager>, request: RegisterRequest) -> Result<Empty, Status> {
+    match DeviceManager::register(&devices, request).await {
+        Ok(()) => Ok(Empty {}),
+        Err(error) => Err(Status::unknown(error.to_string())),
+    }
 }
 
 /// Registers device plugins that are discovered by the plugin watcher instead of calling `Register`.

@@ -19,18 +19,28 @@ pub(super) fn select_devices(
 ) -> Option<Vec<String>> {
     let mut chosen: Vec<String> =
         free.keys().filter(|id| reusable.contains(*id)).take(size).cloned().collect();
-    let rest: BTreeMap<&String, &DeviceInfo> = free.iter().filter(|(id, _)| !chosen.contains(id)).collect();
     let missing = size - chosen.len();
-    let nodes: BTreeSet<i64> = rest.values().flat_map(|device| device.numa_nodes.iter().copied()).collect();
-    let on_numa_node = |node: i64| {
-        rest.iter().filter(move |(_, device)| device.numa_nodes.contains(&node)).map(|(id, _)| (*id).clone())
-    };
-    let enough = nodes.into_iter().filter(|node| on_numa_node(*node).count() >= missing);
-    match enough.min_by_key(|node| on_numa_node(*node).count()) {
-        Some(node) => chosen.extend(on_numa_node(node).take(missing)),
-        None => chosen.extend(rest.into_keys().take(missing).cloned()),
+
+    let mut remaining = BTreeSet::<&String>::new();
+    let mut remaining_by_node = BTreeMap::<i64, BTreeSet<&String>>::new();
+    for (id, device) in free {
+        if chosen.contains(id) {
+            continue;
+        }
+        remaining.insert(id);
+        for node in &device.numa_nodes {
+            remaining_by_node.entry(*node).or_default().insert(id);
+        }
     }
-    (chosen.len() == size).then_some(chosen)
+    if remaining.len() < missing {
+        return None;
+    }
+
+    let smallest_node =
+        remaining_by_node.into_values().filter(|ids| ids.len() >= missing).min_by_key(BTreeSet::len);
+    let candidates = smallest_node.unwrap_or(remaining);
+    chosen.extend(candidates.into_iter().take(missing).cloned());
+    Some(chosen)
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status};
 use tonic_prost::ProstCodec;
 
 use super::{
-    DeviceManager,
+    DeviceCount, DeviceManager,
     messages::{
         AllocateResponse, CdiDevice, ContainerAllocateResponse, ContainerDeviceIds, Device, DeviceIds,
         DevicePluginOptions, DeviceSpec, Empty, HEALTHY, ListAndWatchResponse, RegisterRequest, VERSION,
@@ -144,7 +144,8 @@ fn registration(endpoint: &str) -> RegisterRequest {
     RegisterRequest { version: VERSION.into(), endpoint: endpoint.into(), resource: RESOURCE.into(), options }
 }
 
-async fn wait_for_counts(devices: &DeviceManager, expected: [usize; 2]) {
+async fn wait_for_counts(devices: &DeviceManager, [total, healthy]: [usize; 2]) {
+    let expected = DeviceCount { total, healthy };
     let wait = async {
         while devices.device_counts().get(RESOURCE) != Some(&expected) {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -199,7 +200,7 @@ async fn device_allocation_is_exclusive_and_survives_restart() {
     let next = Arc::new(DeviceManager::open(dir.path()));
     assert_eq!(
         next.device_counts()[RESOURCE],
-        [0, 0],
+        DeviceCount { total: 0, healthy: 0 },
         "another agent knows the resource before its plugin registers"
     );
     assert_eq!(device_paths(&next, "one").await, ["/dev/a", "/dev/b"]);
@@ -292,7 +293,7 @@ async fn device_ids_are_scoped_to_their_resource() {
     devices.register(other).await.unwrap();
     wait_for_counts(&devices, [1, 1]).await;
     let deadline = Deadline::start();
-    while devices.device_counts()["example.com/net"] != [1, 1] {
+    while devices.device_counts()["example.com/net"] != (DeviceCount { total: 1, healthy: 1 }) {
         deadline.sleep(Duration::from_millis(5)).await;
     }
     devices.admit(&pod("one", 1)).await.unwrap();
@@ -336,7 +337,7 @@ async fn devices_of_disconnected_plugin_leave_capacity_after_grace_period() {
     wait_for_counts(&devices, [1, 0]).await;
     tokio::time::pause();
     tokio::time::sleep(Duration::from_secs(301)).await;
-    assert_eq!(devices.device_counts()[RESOURCE], [0, 0]);
+    assert_eq!(devices.device_counts()[RESOURCE], DeviceCount { total: 0, healthy: 0 });
 }
 
 #[tokio::test]

@@ -25,11 +25,12 @@ impl DeviceManager {
     pub(crate) fn numa_inventory(&self, pod: &Pod) -> DeviceInventory {
         let mut inventory = DeviceInventory::default();
         let uid = pod_ref(pod).uid;
-        for (container, _, resource, count) in self.device_requests(pod) {
-            let units = units(&self.state.lock(), &uid, &resource);
+        for request in self.device_requests(pod) {
+            let units = units(&self.state.lock(), &uid, &request.resource);
             if units.all.iter().any(|nodes| !nodes.is_empty()) {
-                inventory.requests.entry(container).or_default().insert(resource.clone(), count as i64);
-                inventory.units.insert(resource, units);
+                let counts = inventory.requests.entry(request.container).or_default();
+                counts.insert(request.resource.clone(), request.count as i64);
+                inventory.units.insert(request.resource, units);
             }
         }
         inventory
@@ -38,22 +39,30 @@ impl DeviceManager {
 
 /// Returns the devices of a resource. For a pod that already has some, only those count as free.
 fn units(state: &DeviceManagerState, uid: &str, resource: &str) -> Units {
-    let mut owners = BTreeMap::<&str, &str>::new();
+    let Some(entry) = state.resources.get(resource) else { return Units::default() };
+
+    let mut owner_by_id = BTreeMap::<&str, &str>::new();
     for (owner, containers) in &state.allocations {
-        let grants = containers.values().flatten().filter(|grant| grant.resource == resource);
-        owners.extend(grants.flat_map(|grant| &grant.ids).map(|id| (id.as_str(), owner.as_str())));
+        for allocation in containers.values().flatten() {
+            if allocation.resource == resource {
+                owner_by_id.extend(allocation.ids.iter().map(|id| (id.as_str(), owner.as_str())));
+            }
+        }
     }
-    let has_own = owners.values().any(|owner| *owner == uid);
-    let devices = || state.resources.get(resource).into_iter().flat_map(|entry| &entry.devices);
-    let free = devices().filter(|(id, device)| match owners.get(id.as_str()) {
-        Some(owner) => *owner == uid,
-        None => device.is_healthy && !has_own,
-    });
-    Units {
-        all: devices().map(|(_, device)| device.nodes()).collect(),
-        free: free.map(|(_, device)| device.nodes()).collect(),
-        reusable: Vec::new(),
+    let has_own = owner_by_id.values().any(|owner| *owner == uid);
+
+    let mut units = Units::default();
+    for (id, device) in &entry.devices {
+        let is_free = match owner_by_id.get(id.as_str()) {
+            Some(owner) => *owner == uid,
+            None => device.is_healthy && !has_own,
+        };
+        units.all.push(device.nodes());
+        if is_free {
+            units.free.push(device.nodes());
+        }
     }
+    units
 }
 
 /// Narrows `free` to the reusable devices and those on `affinity`, if they are enough for `size`. Returns the

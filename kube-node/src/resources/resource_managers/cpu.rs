@@ -1,6 +1,6 @@
 //! Picks CPUs by their position in the topology. Does no I/O.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use crate::{
     ResourcePolicies,
@@ -21,15 +21,18 @@ const CORE: Level = |cpu| cpu.core;
 /// Picks `count` of the `free` CPUs, or all of them if they are too few.
 pub(super) fn pick(topology: &Topology, policies: &ResourcePolicies, free: &CpuSet, count: usize) -> CpuSet {
     let unit = if policies.full_cores_only { topology.threads_per_core() } else { 1 };
-    let spread = policies.distribute_across_numa.then(|| distribute(topology, free, count, unit)).flatten();
-    spread.unwrap_or_else(|| {
-        let mut packer = Packer::new(topology, free, count);
-        packer.take_whole_nodes_and_sockets();
-        if policies.align_by_uncore_cache {
-            packer.keep_to_few_caches();
-        }
-        packer.finish()
-    })
+    if policies.distribute_across_numa
+        && let Some(distributed) = distribute(topology, free, count, unit)
+    {
+        return distributed;
+    }
+
+    let mut packer = Packer::new(topology, free, count);
+    packer.take_whole_nodes_and_sockets();
+    if policies.align_by_uncore_cache {
+        packer.keep_to_few_caches();
+    }
+    packer.finish()
 }
 
 /// Returns those of `cpus` whose siblings are all among them.
@@ -41,15 +44,29 @@ pub(super) fn whole_cores(topology: &Topology, cpus: &CpuSet) -> CpuSet {
 /// Splits `count` evenly, in multiples of `unit`, over as few NUMA nodes as allow that. The emptiest nodes go
 /// first, which keeps them balanced.
 fn distribute(topology: &Topology, free: &CpuSet, count: usize, unit: usize) -> Option<CpuSet> {
+    if !count.is_multiple_of(unit) {
+        return None;
+    }
     let mut nodes: Vec<CpuSet> = topology.groups(free, NODE).into_values().collect();
     nodes.sort_by_key(|cpus| Reverse(cpus.len()));
-    let units = count.is_multiple_of(unit).then_some(count / unit)?;
-    let shares = |width: usize| {
-        let share = move |index: usize| (units / width + usize::from(index < units % width)) * unit;
-        nodes.iter().zip((0..width).map(share))
-    };
-    let width = (1..=nodes.len()).find(|width| shares(*width).all(|(cpus, share)| share <= cpus.len()))?;
-    Some(shares(width).flat_map(|(cpus, share)| Packer::new(topology, cpus, share).finish()).collect())
+
+    for node_count in 1..=nodes.len() {
+        let shares = nodes.iter().zip(even_shares(count, unit, node_count));
+        if shares.clone().all(|(cpus, share)| share <= cpus.len()) {
+            return Some(
+                shares.flat_map(|(cpus, share)| Packer::new(topology, cpus, share).finish()).collect(),
+            );
+        }
+    }
+    None
+}
+
+/// Splits `count` into `parts` multiples of `unit`. The first parts get the remainder, one unit each.
+fn even_shares(count: usize, unit: usize, parts: usize) -> impl Iterator<Item = usize> + Clone {
+    let units = count / unit;
+    let share = units / parts * unit;
+    let remainder = units % parts;
+    (0..parts).map(move |index| if index < remainder { share + unit } else { share })
 }
 
 /// Takes the largest whole parts of the machine first, and the rest where least is free, so that large parts
@@ -107,14 +124,25 @@ impl<'a> Packer<'a> {
     /// Returns the free CPUs of each part of a level. The fullest sockets, nodes and parts come first.
     fn free_parts(&self, level: Level) -> Vec<CpuSet> {
         let [outer, inner] = self.outer_levels;
-        let levels = [outer, inner, level].map(|level| (level, self.topology.groups(&self.free, level)));
-        let mut parts: Vec<CpuSet> = self.topology.groups(&self.free, level).into_values().collect();
+        let free_by_outer = self.topology.groups(&self.free, outer);
+        let free_by_inner = self.topology.groups(&self.free, inner);
+        let free_by_part = self.topology.groups(&self.free, level);
+
+        // A part's first CPU stands for it at the outer levels.
+        let mut parts: Vec<CpuSet> = free_by_part.values().cloned().collect();
         parts.sort_by_cached_key(|part| {
             let cpu = self.topology.cpus.get(part.first()?)?;
-            Some(
-                levels.each_ref().map(|(level, parts)| (parts.get(&level(cpu)).map(CpuSet::len), level(cpu))),
-            )
+            Some([
+                rank(&free_by_outer, outer(cpu)),
+                rank(&free_by_inner, inner(cpu)),
+                rank(&free_by_part, level(cpu)),
+            ])
         });
         parts
     }
+}
+
+/// Returns the sort key of the part `id` among those of its level: the number of its free CPUs, then its ID.
+fn rank(free_by_id: &BTreeMap<u32, CpuSet>, id: u32) -> (usize, u32) {
+    (free_by_id.get(&id).map_or(0, CpuSet::len), id)
 }

@@ -46,56 +46,83 @@ pub(crate) struct Units {
 }
 
 impl Units {
+    /// Returns the subsets of `nodes` that have `count` units. A set must include all the reusable ones.
     pub(super) fn hints(&self, nodes: NodeSet, count: usize) -> Hints {
-        let within =
-            |units: &[NodeSet], set: NodeSet| units.iter().filter(|unit| unit.intersects(set)).count();
-        let reusable = within(&self.reusable, nodes);
+        let reusable = count_on(&self.reusable, nodes);
         Hints::new(
             nodes,
-            |set| within(&self.all, set) >= count,
-            |set| within(&self.reusable, set) == reusable && reusable + within(&self.free, set) >= count,
+            |set| count_on(&self.all, set) >= count,
+            |set| count_on(&self.reusable, set) == reusable && reusable + count_on(&self.free, set) >= count,
         )
     }
 
     /// Removes `count` units as an allocation would: reusable ones, then those on `affinity`, then others.
     pub(super) fn take(&mut self, count: usize, affinity: Option<NodeSet>) -> Vec<NodeSet> {
-        self.free.sort_by_key(|unit| affinity.is_some_and(|nodes| !unit.intersects(nodes)));
-        let mut taken: Vec<NodeSet> = self.reusable.drain(..count.min(self.reusable.len())).collect();
-        let missing = (count - taken.len()).min(self.free.len());
+        if let Some(nodes) = affinity {
+            self.free.sort_by_key(|unit| !unit.intersects(nodes));
+        }
+
+        let reused = count.min(self.reusable.len());
+        let mut taken: Vec<NodeSet> = self.reusable.drain(..reused).collect();
+        let missing = (count - reused).min(self.free.len());
         taken.extend(self.free.drain(..missing));
         taken
     }
 }
 
+/// Counts the units that are attached to any of `nodes`.
+fn count_on(units: &[NodeSet], nodes: NodeSet) -> usize {
+    units.iter().filter(|unit| unit.intersects(nodes)).count()
+}
+
 /// Chooses the NUMA nodes for a request with these hints, one for each resource. Returns `None` if the policy
 /// rejects the request.
 pub(super) fn choose(layout: &Layout, hints: &[Hints]) -> Option<NodeSet> {
-    let policies = &layout.policies;
-    let rank =
-        |set: NodeSet| (policies.prefer_closest_numa_nodes.then(|| layout.topology.distance(set)), set);
-    let agreed = hints.iter().map(Hints::preferred).reduce(|left, right| &left & &right).unwrap_or_default();
-    let preferred = agreed.into_iter().min_by_key(|set| rank(*set));
-    match policies.topology_manager {
+    let preferred_by_all =
+        hints.iter().map(Hints::preferred).reduce(|left, right| &left & &right).unwrap_or_default();
+    let preferred = preferred_by_all.into_iter().min_by_key(|set| rank(layout, *set));
+
+    match layout.policies.topology_manager {
         TopologyManagerPolicy::SingleNumaNode => preferred.filter(|set| set.len() == 1),
         TopologyManagerPolicy::Restricted => preferred,
-        TopologyManagerPolicy::BestEffort | TopologyManagerPolicy::None => preferred.or_else(|| {
-            // Aim at the size that the most demanding resource needs, and rather stay below it than above.
-            let target =
-                hints.iter().filter_map(|hints| Some(hints.possible.first()?.len())).max().unwrap_or(0);
-            let all = layout.topology.all_nodes();
-            let miss = |len: u32| (len > target, len.abs_diff(target));
-            let closest = overlaps(all, hints).into_iter().min_by_key(|set| (miss(set.len()), rank(*set)));
-            closest.or(Some(all))
-        }),
+        TopologyManagerPolicy::BestEffort | TopologyManagerPolicy::None => {
+            Some(preferred.unwrap_or_else(|| best_non_preferred(layout, hints)))
+        }
     }
+}
+
+/// Returns the sort key for equally good sets: their distance if the policy considers it, then their node IDs.
+fn rank(layout: &Layout, set: NodeSet) -> (u32, NodeSet) {
+    let distance = if layout.policies.prefer_closest_numa_nodes { layout.topology.distance(set) } else { 0 };
+    (distance, set)
+}
+
+/// Chooses the NUMA nodes for a request whose resources have no preferred set in common.
+fn best_non_preferred(layout: &Layout, hints: &[Hints]) -> NodeSet {
+    // Aim at the size that the most demanding resource needs, and rather stay below it than above.
+    let narrowest = hints.iter().filter_map(|hints| hints.possible.first());
+    let target_len = narrowest.map(|set| set.len()).max().unwrap_or(0);
+
+    let all = layout.topology.all_nodes();
+    let best = overlaps(all, hints).into_iter().min_by_key(|set| {
+        let is_too_wide = set.len() > target_len;
+        (is_too_wide, set.len().abs_diff(target_len), rank(layout, *set))
+    });
+    best.unwrap_or(all)
 }
 
 /// Returns the non-empty intersections of one hint of each resource that has any.
 fn overlaps(all: NodeSet, hints: &[Hints]) -> BTreeSet<NodeSet> {
-    let usable = hints.iter().filter(|hints| !hints.possible.is_empty());
-    usable.fold(BTreeSet::from([all]), |sets, hints| {
-        let narrowest = hints.possible.iter().take(MAX_COMBINED_HINTS);
-        let combined = narrowest.flat_map(|hint| sets.iter().map(move |set| set.intersection(*hint)));
-        combined.filter(|set| !set.is_empty()).collect()
-    })
+    let mut sets = BTreeSet::from([all]);
+    for resource in hints {
+        if resource.possible.is_empty() {
+            continue;
+        }
+        let narrowest = resource.possible.iter().take(MAX_COMBINED_HINTS);
+        sets = narrowest
+            .flat_map(|hint| sets.iter().map(move |set| set.intersection(*hint)))
+            .filter(|set| !set.is_empty())
+            .collect();
+    }
+    sets
 }

@@ -31,7 +31,10 @@ use crate::{
 };
 
 const CHECKPOINT_FILE: &str = "resource_managers.json";
+/// The `cpu_quota` that lifts a cgroup's CFS quota.
+pub(crate) const NO_CPU_QUOTA: i64 = -1;
 
+/// The contents of the checkpoint file: the assignments, and the policies under which they were made.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Checkpoint {
     cpu_manager: CpuManagerPolicy,
@@ -67,18 +70,28 @@ impl ResourceManager {
     pub(crate) fn open(config: &Config) -> Result<Self> {
         let policies = &config.resource_policies;
         let pins = policies.pins_cpus() || policies.pins_memory();
-        let is_needed = pins || policies.aligns() || !policies.reserved_cpus.is_empty();
-        let topology =
-            policies.topology.clone().or_else(|| is_needed.then(|| Topology::read(Path::new("/"))));
-        let layout = Layout::new(config, topology.unwrap_or_default())?;
-        let path =
-            (pins && config.files == PodFilesMode::Write).then(|| config.root_dir.join(CHECKPOINT_FILE));
-        let read = |path: &PathBuf| read_json(path).map_err(Error::io(format!("read {}", path.display())));
-        let pods = restore(&layout, path.as_ref().map(read).transpose()?.flatten().unwrap_or_default());
+        let needs_topology = pins || policies.aligns() || !policies.reserved_cpus.is_empty();
+        let topology = match &policies.topology {
+            Some(configured) => configured.clone(),
+            None if needs_topology => Topology::read(Path::new("/")),
+            None => Topology::default(),
+        };
+        let layout = Layout::new(config, topology)?;
+
+        let mut pods = Assignments::new();
+        let mut checkpoint = None;
+        if pins && config.files == PodFilesMode::Write {
+            let path = config.root_dir.join(CHECKPOINT_FILE);
+            if let Some(saved) = read_json(&path).map_err(Error::io(format!("read {}", path.display())))? {
+                pods = restore(&layout, saved);
+            }
+            checkpoint = Some(Mutex::new(path));
+        }
+
         Ok(Self {
             layout,
             state: Mutex::new(State { restored: pods.keys().cloned().collect(), pods }),
-            checkpoint: path.map(Mutex::new),
+            checkpoint,
             admission: Default::default(),
             applied: Default::default(),
             changed: Notify::new(),
@@ -88,7 +101,10 @@ impl ResourceManager {
     /// Returns the CPU capacity in millicores if CPUs are reserved by ID. It counts all online CPUs, since the
     /// kubelet's own process is then often confined to the reserved ones.
     pub(crate) fn cpu_capacity(&self) -> Option<i64> {
-        (!self.layout.reserved_cpus.is_empty()).then(|| self.layout.topology.cpus.len() as i64 * 1000)
+        if self.layout.reserved_cpus.is_empty() {
+            return None;
+        }
+        Some(self.layout.topology.cpus.len() as i64 * 1000)
     }
 
     pub(crate) fn allocatable_cpus(&self) -> CpuSet {
@@ -128,23 +144,30 @@ impl ResourceManager {
     /// Returns a container's cpuset, as an update of its resources. Exclusive CPUs come without a CFS quota,
     /// which could only throttle the container below what it owns.
     pub(crate) fn cpuset(&self, uid: &str, container: &str) -> Resources {
-        let Assignment { mut cpus, memory, .. } = self.assignment(uid, container);
-        let cpu_quota = (!cpus.is_empty()).then_some(-1);
-        if cpus.is_empty() && self.layout.policies.pins_cpus() {
-            cpus = self.layout.shared_pool(&exclusive_cpus(&self.state.lock().pods));
-        }
+        let Assignment { cpus, memory, .. } = self.assignment(uid, container);
         let cpuset_mems = format_list(&memory.nodes.ids().collect());
-        Resources { cpu_quota, cpuset_cpus: format_list(&cpus), cpuset_mems, ..Resources::default() }
+        let mut resources = Resources { cpuset_mems, ..Resources::default() };
+
+        if !cpus.is_empty() {
+            resources.cpuset_cpus = format_list(&cpus);
+            resources.cpu_quota = Some(NO_CPU_QUOTA);
+        } else if self.layout.policies.pins_cpus() {
+            let exclusive = exclusive_cpus(&self.state.lock().pods);
+            resources.cpuset_cpus = format_list(&self.layout.shared_pool(&exclusive));
+        }
+        resources
     }
 
+    /// Returns the sizes of the shared and exclusive CPU pools, for the metrics.
     pub(crate) fn cpu_pools(&self) -> CpuPools {
         let layout = &self.layout;
         let exclusive = exclusive_cpus(&self.state.lock().pods);
         let by_node = layout.topology.groups(&exclusive, |cpu| cpu.node);
-        let count = |node: &u32| (*node, by_node.get(node).map_or(0, CpuSet::len));
+
+        let nodes = layout.topology.nodes.keys();
         CpuPools {
             shared: layout.shared_pool(&exclusive).len(),
-            exclusive: layout.topology.nodes.keys().map(count).collect(),
+            exclusive: nodes.map(|node| (*node, by_node.get(node).map_or(0, CpuSet::len))).collect(),
         }
     }
 
@@ -163,7 +186,12 @@ impl ResourceManager {
         }
         self.state.lock().pods.insert(PodUid::from(uid), assignments);
         self.changed.notify_one();
-        self.save().await.inspect_err(|_| self.retain(|other| other != uid))
+
+        let saved = self.save().await;
+        if saved.is_err() {
+            self.retain(|other| other != uid);
+        }
+        saved
     }
 
     /// Releases the assignments of pods that no longer exist.
@@ -209,23 +237,26 @@ impl ResourceManager {
 }
 
 /// Returns the saved assignments that are still valid. The other pods are placed again.
-fn restore(layout: &Layout, Checkpoint { cpu_manager, memory_manager, mut pods }: Checkpoint) -> Assignments {
-    let is_same_policy =
-        (cpu_manager, memory_manager) == (layout.policies.cpu_manager, layout.policies.memory_manager);
+fn restore(layout: &Layout, saved: Checkpoint) -> Assignments {
+    let is_same_policy = saved.cpu_manager == layout.policies.cpu_manager
+        && saved.memory_manager == layout.policies.memory_manager;
     let cpus = layout.allocatable_cpus();
     let nodes = layout.topology.all_nodes();
-    let is_valid = |one: &Assignment| {
-        one.cpus.is_subset(&cpus) && one.memory.nodes.intersection(nodes) == one.memory.nodes
-    };
-    pods.retain(|uid, assignments| {
-        let keep = is_same_policy && assignments.iter().all(is_valid);
-        if !keep {
+
+    let mut pods = Assignments::new();
+    for (uid, assignments) in saved.pods {
+        let fits_machine = assignments.iter().all(|assignment| {
+            let memory_nodes = assignment.memory.nodes;
+            assignment.cpus.is_subset(&cpus) && memory_nodes.intersection(nodes) == memory_nodes
+        });
+        if is_same_policy && fits_machine {
+            pods.insert(uid, assignments);
+        } else {
             tracing::warn!(
                 uid = uid.as_str(),
                 "the pod's CPUs or memory no longer suit the machine or its policies; it gets new ones"
             );
         }
-        keep
-    });
+    }
     pods
 }

@@ -18,7 +18,7 @@ mod resize;
 pub(crate) mod tests;
 
 pub(crate) use hints::Units;
-pub(crate) use manager::ResourceManager;
+pub(crate) use manager::{NO_CPU_QUOTA, ResourceManager};
 pub(crate) use memory::MemoryBlock;
 pub(crate) use plan::{DeviceInventory, PodPlan, Rejection, needs_assignment};
 pub(crate) use resize::infeasible_resize;

@@ -84,11 +84,17 @@ pub(super) fn plan(
 ) -> Result<PodPlan, Rejection> {
     let requests = container_requests(&layout.policies, pod, &devices);
     let mut planner = Planner::new(layout, others, devices.units);
-    let is_pod_scope = layout.policies.topology_scope == TopologyManagerScope::Pod;
-    let shared = if is_pod_scope { planner.affinity(&pod_request(&requests))? } else { None };
-    for request in requests {
-        let affinity = if is_pod_scope { shared } else { planner.affinity(&request)? };
-        planner.assign(request, affinity)?;
+
+    if layout.policies.topology_scope == TopologyManagerScope::Pod {
+        let affinity = planner.affinity(&pod_request(&requests))?;
+        for request in requests {
+            planner.assign(request, affinity)?;
+        }
+    } else {
+        for request in requests {
+            let affinity = planner.affinity(&request)?;
+            planner.assign(request, affinity)?;
+        }
     }
     Ok(planner.plan)
 }
@@ -96,17 +102,23 @@ pub(super) fn plan(
 /// Returns the most that a pod uses at any time on each of its node sets.
 fn peak_memory(pod: &[Assignment]) -> Vec<MemoryBlock> {
     let sets: BTreeSet<NodeSet> = pod.iter().map(|assignment| assignment.memory.nodes).collect();
-    let block = |nodes: NodeSet| {
-        let there = pod.iter().filter(|assignment| assignment.memory.nodes == nodes);
-        MemoryBlock { nodes, amounts: peak_amounts(there.map(|one| (one.is_init, &one.memory.amounts))) }
-    };
-    sets.into_iter().map(block).collect()
+
+    let mut blocks = Vec::new();
+    for nodes in sets {
+        let containers = pod
+            .iter()
+            .filter(|assignment| assignment.memory.nodes == nodes)
+            .map(|assignment| (assignment.is_init, &assignment.memory.amounts));
+        blocks.push(MemoryBlock { nodes, amounts: peak_amounts(containers) });
+    }
+    blocks
 }
 
 /// Tracks the CPUs, memory and devices that are left for a pod's next container.
 struct Planner<'a> {
     layout: &'a Layout,
     free_cpus: CpuSet,
+    /// The CPUs of the pod's init containers, which later containers can take over.
     reusable_cpus: CpuSet,
     allocatable_memory: Vec<MemoryBlock>,
     used_memory: Vec<MemoryBlock>,
@@ -136,43 +148,65 @@ impl<'a> Planner<'a> {
         if !self.layout.policies.aligns() {
             return Ok(None);
         }
+
         let nodes = self.layout.topology.all_nodes();
-        let devices = request.devices.iter().filter_map(|(resource, count)| {
-            Some(self.devices.get(resource)?.hints(nodes, usize::try_from(*count).ok()?))
-        });
-        let cpus = (request.cpus > 0).then(|| self.cpu_units().hints(nodes, request.cpus));
-        let all: Vec<Hints> = devices.chain(cpus).chain(self.memory_hints(request)).collect();
-        if all.is_empty() {
+        let mut all_hints = Vec::new();
+        for (resource, count) in &request.devices {
+            if let Some(units) = self.devices.get(resource)
+                && let Ok(count) = usize::try_from(*count)
+            {
+                all_hints.push(units.hints(nodes, count));
+            }
+        }
+        if request.cpus > 0 {
+            all_hints.push(self.cpu_units().hints(nodes, request.cpus));
+        }
+        if !request.memory.is_empty() {
+            all_hints.push(self.memory_hints(request));
+        }
+
+        if all_hints.is_empty() {
             return Ok(None);
         }
-        hints::choose(self.layout, &all).map(Some).ok_or(Rejection::Topology)
+        let chosen = hints::choose(self.layout, &all_hints).ok_or(Rejection::Topology)?;
+        Ok(Some(chosen))
     }
 
     fn cpu_units(&self) -> Units {
-        let topology = &self.layout.topology;
-        let units = |cpus: &CpuSet| cpus.iter().map(|cpu| topology.node_of(*cpu)).collect();
         Units {
-            all: units(&topology.all_cpus()),
-            free: units(&self.free_cpus),
-            reusable: units(&self.reusable_cpus),
+            all: self.nodes_of(&self.layout.topology.all_cpus()),
+            free: self.nodes_of(&self.free_cpus),
+            reusable: self.nodes_of(&self.reusable_cpus),
         }
     }
 
-    fn memory_hints(&self, request: &Request) -> Option<Hints> {
-        let hints = || memory::hints(&self.allocatable_memory, &self.used_memory, &request.memory);
-        (!request.memory.is_empty()).then(hints)
+    /// Returns the NUMA node of each CPU.
+    fn nodes_of(&self, cpus: &CpuSet) -> Vec<NodeSet> {
+        cpus.iter().map(|cpu| self.layout.topology.node_of(*cpu)).collect()
     }
 
+    fn memory_hints(&self, request: &Request) -> Hints {
+        memory::hints(&self.allocatable_memory, &self.used_memory, &request.memory)
+    }
+
+    /// Takes a container's resources, preferably from the nodes in `affinity`, and adds them to the plan.
     fn assign(&mut self, request: Request, affinity: Option<NodeSet>) -> Result<(), Rejection> {
         let cpus = self.take_cpus(&request, affinity)?;
         let memory = self.take_memory(&request, affinity)?;
+
+        // The device manager picks the actual devices. They are counted here for the next container's hints.
         for (resource, count) in &request.devices {
             let Some(units) = self.devices.get_mut(resource) else { continue };
             let taken = units.take(usize::try_from(*count).unwrap_or(0), affinity);
-            units.reusable.extend(taken.into_iter().filter(|_| request.is_init));
+            if request.is_init {
+                units.reusable.extend(taken);
+            }
         }
+
         let Request { container, is_init, .. } = request;
-        self.plan.affinities.extend(affinity.map(|nodes| (container.clone(), nodes)));
+        if let Some(nodes) = affinity {
+            self.plan.affinities.insert(container.clone(), nodes);
+        }
         if !cpus.is_empty() || !memory.nodes.is_empty() {
             self.plan.assignments.push(Assignment { container, is_init, cpus, memory });
         }
@@ -184,13 +218,16 @@ impl<'a> Planner<'a> {
         request: &Request,
         affinity: Option<NodeSet>,
     ) -> Result<MemoryBlock, Rejection> {
-        let Some(hints) = self.memory_hints(request) else { return Ok(MemoryBlock::default()) };
-        let nodes = memory::choose(&hints, affinity).ok_or(Rejection::TooLittleMemory)?;
-        let block = MemoryBlock { nodes, amounts: request.memory.clone() };
+        if request.memory.is_empty() {
+            return Ok(MemoryBlock::default());
+        }
+        let nodes =
+            memory::choose(&self.memory_hints(request), affinity).ok_or(Rejection::TooLittleMemory)?;
+
         // An init container leaves its memory to the next container, but its nodes stay one set.
-        let amounts = if request.is_init { BTreeMap::new() } else { block.amounts.clone() };
-        self.used_memory.push(MemoryBlock { nodes, amounts });
-        Ok(block)
+        let still_used = if request.is_init { BTreeMap::new() } else { request.memory.clone() };
+        self.used_memory.push(MemoryBlock { nodes, amounts: still_used });
+        Ok(MemoryBlock { nodes, amounts: request.memory.clone() })
     }
 
     fn take_cpus(&mut self, request: &Request, affinity: Option<NodeSet>) -> Result<CpuSet, Rejection> {
@@ -199,15 +236,20 @@ impl<'a> Planner<'a> {
         }
         let usable = &self.free_cpus | &self.reusable_cpus;
         self.check_cpu_count(request.cpus, usable.len())?;
-        let is_aligned =
-            |cpu: &u32| affinity.is_none_or(|nodes| self.layout.topology.node_of(*cpu).intersects(nodes));
-        let aligned: CpuSet = usable.iter().copied().filter(is_aligned).collect();
+
+        let mut aligned = usable.clone();
+        if let Some(nodes) = affinity {
+            aligned.retain(|cpu| self.layout.topology.node_of(*cpu).intersects(nodes));
+        }
         let mut cpus = self.pick_cpus(request.cpus, &[&aligned, &usable]);
+
         // The pod must not hold more CPUs than the scheduler counts, so those of init containers take
         // precedence over the best position.
         if !cpus.is_subset(&self.reusable_cpus) && !cpus.is_superset(&self.reusable_cpus) {
-            cpus = self.pick_cpus(request.cpus, &[&(&aligned & &self.reusable_cpus), &aligned, &usable]);
+            let aligned_reusable = &aligned & &self.reusable_cpus;
+            cpus = self.pick_cpus(request.cpus, &[&aligned_reusable, &aligned, &usable]);
         }
+
         self.free_cpus = &self.free_cpus - &cpus;
         self.reusable_cpus =
             if request.is_init { &self.reusable_cpus | &cpus } else { &self.reusable_cpus - &cpus };
@@ -215,22 +257,30 @@ impl<'a> Planner<'a> {
     }
 
     fn check_cpu_count(&self, requested: usize, free: usize) -> Result<(), Rejection> {
-        let per_core = self.layout.topology.threads_per_core();
-        match self.layout.policies.full_cores_only {
-            true if !requested.is_multiple_of(per_core) => {
-                Err(Rejection::PartialCore { requested, per_core })
+        if self.layout.policies.full_cores_only {
+            let per_core = self.layout.topology.threads_per_core();
+            if !requested.is_multiple_of(per_core) {
+                return Err(Rejection::PartialCore { requested, per_core });
             }
-            true if requested > free => Err(Rejection::TooFewCores { requested, free, per_core }),
-            false if requested > free => Err(Rejection::TooFewCpus { requested, free }),
-            _ => Ok(()),
+            if requested > free {
+                return Err(Rejection::TooFewCores { requested, free, per_core });
+            }
         }
+        if requested > free {
+            return Err(Rejection::TooFewCpus { requested, free });
+        }
+        Ok(())
     }
 
     /// Picks `count` CPUs, exhausting each pool before the next.
     fn pick_cpus(&self, count: usize, pools: &[&CpuSet]) -> CpuSet {
         let Layout { topology, policies, .. } = self.layout;
-        pools.iter().fold(CpuSet::new(), |picked, pool| {
-            &picked | &cpu::pick(topology, policies, &(*pool - &picked), count - picked.len())
-        })
+        let mut picked = CpuSet::new();
+        for pool in pools {
+            let remaining = *pool - &picked;
+            let missing = count - picked.len();
+            picked.extend(cpu::pick(topology, policies, &remaining, missing));
+        }
+        picked
     }
 }

@@ -19,24 +19,26 @@ pub(crate) fn infeasible_resize(
     allocated: &Pod,
 ) -> Option<PendingResize> {
     let is_guaranteed = qos_class(desired) == QosClass::Guaranteed;
-    let mut pairs = containers(desired).into_iter().zip(containers(allocated));
-    let message = pairs.find_map(|(new, old)| {
+
+    for (new, old) in containers(desired).into_iter().zip(containers(allocated)) {
         let from = CpuMemoryResources::from_requirements(old.spec.resources.as_ref());
         let to = CpuMemoryResources::from_requirements(new.spec.resources.as_ref());
         let changes_cpu = to.cpu.request != from.cpu.request;
         let changes_memory = to.memory.request != from.memory.request;
         let swaps = may_swap(policies, desired, &new.spec) || may_swap(policies, allocated, &old.spec);
-        if changes_memory && swaps && !restarts_for_memory(&old.spec) {
-            Some("In-place resize of containers with swap is not supported.")
+
+        let message = if changes_memory && swaps && !restarts_for_memory(&old.spec) {
+            "In-place resize of containers with swap is not supported."
         } else if is_guaranteed && changes_cpu && policies.pins_cpus() {
-            Some("Resize is infeasible for Guaranteed Pods alongside CPU Manager policy \"static\"")
+            "Resize is infeasible for Guaranteed Pods alongside CPU Manager policy \"static\""
         } else if is_guaranteed && changes_memory && policies.pins_memory() {
-            Some("Resize is infeasible for Guaranteed Pods alongside Memory Manager policy \"Static\"")
+            "Resize is infeasible for Guaranteed Pods alongside Memory Manager policy \"Static\""
         } else {
-            None
-        }
-    })?;
-    Some(PendingResize { reason: PendingResizeReason::Infeasible, message: message.to_owned() })
+            continue;
+        };
+        return Some(PendingResize { reason: PendingResizeReason::Infeasible, message: message.to_owned() });
+    }
+    None
 }
 
 fn restarts_for_memory(container: &Container) -> bool {

@@ -53,34 +53,48 @@ pub(super) fn container_requests(
     pod: &Pod,
     devices: &DeviceInventory,
 ) -> Vec<Request> {
-    let pod_level = pod.spec.iter().flat_map(|spec| &spec.resources);
-    let has_pod_level =
-        pod_level.flat_map(|all| all.requests.iter().chain(&all.limits)).any(|list| !list.is_empty());
-    let is_pinned = qos_class(pod) == QosClass::Guaranteed && !has_pod_level;
-    let request = |container: PodContainer| Request {
-        is_init: container.kind == ContainerKind::Init,
-        cpus: if is_pinned && policies.pins_cpus() { whole_cpus(&container) } else { 0 },
-        memory: if is_pinned && policies.pins_memory() { memory(&container) } else { Amounts::new() },
-        devices: devices.requests.get(container.name()).cloned().unwrap_or_default(),
-        container: container.spec.name,
-    };
-    containers(pod)
-        .into_iter()
-        .filter(|container| container.kind != ContainerKind::Ephemeral)
-        .map(request)
-        .collect()
+    let is_pinned = qos_class(pod) == QosClass::Guaranteed && !has_pod_level_resources(pod);
+
+    let mut requests = Vec::new();
+    for container in containers(pod) {
+        if container.kind == ContainerKind::Ephemeral {
+            continue;
+        }
+        requests.push(Request {
+            is_init: container.kind == ContainerKind::Init,
+            cpus: if is_pinned && policies.pins_cpus() { whole_cpus(&container) } else { 0 },
+            memory: if is_pinned && policies.pins_memory() { memory(&container) } else { Amounts::new() },
+            devices: devices.requests.get(container.name()).cloned().unwrap_or_default(),
+            container: container.spec.name,
+        });
+    }
+    requests
 }
 
+fn has_pod_level_resources(pod: &Pod) -> bool {
+    let Some(resources) = pod.spec.as_ref().and_then(|spec| spec.resources.as_ref()) else { return false };
+    resources.requests.as_ref().is_some_and(|requests| !requests.is_empty())
+        || resources.limits.as_ref().is_some_and(|limits| !limits.is_empty())
+}
+
+/// Returns the number of CPUs that a container requests, or 0 if it is fractional and so cannot be exclusive.
 fn whole_cpus(container: &PodContainer) -> usize {
     let millis = CpuMemoryResources::from_requirements(container.spec.resources.as_ref()).cpu.request;
-    usize::try_from(millis / 1000).ok().filter(|_| millis % 1000 == 0).unwrap_or(0)
+    if millis % 1000 != 0 {
+        return 0;
+    }
+    usize::try_from(millis / 1000).unwrap_or(0)
 }
 
 /// Returns a container's limits of memory and huge pages, which equal its requests in a Guaranteed pod.
 fn memory(container: &PodContainer) -> Amounts {
-    let limits = container.spec.resources.iter().flat_map(|resources| resources.limits.iter().flatten());
-    let memory = limits.filter(|(name, _)| *name == MEMORY || name.starts_with("hugepages-"));
-    memory
+    let Some(limits) = container.spec.resources.as_ref().and_then(|resources| resources.limits.as_ref())
+    else {
+        return Amounts::new();
+    };
+    limits
+        .iter()
+        .filter(|(name, _)| *name == MEMORY || name.starts_with("hugepages-"))
         .map(|(name, amount)| (name.clone(), quantity::value(amount)))
         .filter(|(_, bytes)| *bytes > 0)
         .collect()
@@ -89,22 +103,25 @@ fn memory(container: &PodContainer) -> Amounts {
 /// Returns the most that the containers request at any time.
 pub(super) fn pod_request(requests: &[Request]) -> Request {
     Request {
-        cpus: peak(requests.iter().map(|one| (one.is_init, one.cpus as i64))) as usize,
-        memory: peak_amounts(requests.iter().map(|one| (one.is_init, &one.memory))),
-        devices: peak_amounts(requests.iter().map(|one| (one.is_init, &one.devices))),
+        cpus: peak(requests.iter().map(|request| (request.is_init, request.cpus as i64))) as usize,
+        memory: peak_amounts(requests.iter().map(|request| (request.is_init, &request.memory))),
+        devices: peak_amounts(requests.iter().map(|request| (request.is_init, &request.devices))),
         ..Request::default()
     }
 }
 
 /// Returns the peak of each resource. Each item tells whether its container is an init container.
 pub(super) fn peak_amounts<'a>(containers: impl Iterator<Item = (bool, &'a Amounts)> + Clone) -> Amounts {
-    let names = containers.clone().flat_map(|(_, amounts)| amounts.keys());
-    let peak_of = |name: &String| {
-        peak(containers.clone().map(|(is_init, amounts)| (is_init, amounts.get(name).copied().unwrap_or(0))))
-    };
-    names.map(|name| (name.clone(), peak_of(name))).collect()
+    let mut peaks = Amounts::new();
+    for name in containers.clone().flat_map(|(_, amounts)| amounts.keys()) {
+        let of_resource =
+            containers.clone().map(|(is_init, amounts)| (is_init, amounts.get(name).copied().unwrap_or(0)));
+        peaks.insert(name.clone(), peak(of_resource));
+    }
+    peaks
 }
 
+/// Returns the peak of one resource. An init container gives its amount back before the next container starts.
 fn peak(containers: impl Iterator<Item = (bool, i64)>) -> i64 {
     let mut total = kube_api_values::totals::PodResourceTotal::default();
     for (is_init, amount) in containers {
