@@ -157,7 +157,8 @@ impl Simulation {
     /// Tries each queued pod and each victim's replacement once, and returns whether the cluster has changed.
     fn place_each(&mut self, moves: &mut Moves) -> bool {
         let Moves { queue, placements: results, deleted } = moves;
-        queue.sort_by_key(|pod| (Reverse(pod.priority), pod.created));
+        let order = |pod: &Arc<PodInfo>| (Reverse(pod.priority), pod.created);
+        queue.sort_by_key(order);
         // Pods that arrive one by one never meet in the scheduler's queue.
         self.shuffle(queue);
 
