@@ -116,7 +116,7 @@ mod tests {
         let watched = WatchedConfigFile::open(file.path().to_owned(), "authorization").unwrap();
         let reloads = watched.reloads();
         let number = Arc::new(Mutex::new(1));
-        let apply = |number: &Mutex<i32>, text: &str| {
+        let apply = |number: &Mutex<i32>, text: &str| -> Result<(), String> {
             *number.lock() = text.parse().map_err(|_| "no number".to_owned())?;
             Ok(())
         };
