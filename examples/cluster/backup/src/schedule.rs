@@ -24,12 +24,27 @@ pub enum BackupReason {
     Recovery,
 }
 
-const REASON_NAMES: [(BackupReason, &str); 4] = [
-    (BackupReason::Manual, "manual"),
-    (BackupReason::Scheduled, "scheduled"),
-    (BackupReason::Upgrade, "upgrade"),
-    (BackupReason::Recovery, "recovery"),
-];
+impl BackupReason {
+    /// Returns the word with which a backup's file name begins.
+    fn name(self) -> &'static str {
+        match self {
+            Self::Manual => "manual",
+            Self::Scheduled => "scheduled",
+            Self::Upgrade => "upgrade",
+            Self::Recovery => "recovery",
+        }
+    }
+
+    fn from_name(name: &str) -> Option<Self> {
+        match name {
+            "manual" => Some(Self::Manual),
+            "scheduled" => Some(Self::Scheduled),
+            "upgrade" => Some(Self::Upgrade),
+            "recovery" => Some(Self::Recovery),
+            _ => None,
+        }
+    }
+}
 
 /// A backup's file name: `REASON-NODE-TIME.tar.gz`, plus `.age` if the backup is encrypted. Names sort by time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -75,15 +90,14 @@ impl BackupFileName {
 
         let time = DateTime::strptime(TIME_FORMAT, time).ok()?;
         let created = TimeZone::UTC.to_timestamp(time).ok()?;
-        let (reason, _) = REASON_NAMES.into_iter().find(|(_, name)| *name == reason_name)?;
+        let reason = BackupReason::from_name(reason_name)?;
         Some(Self { created, reason, node: node.to_owned(), encrypted })
     }
 }
 
 impl fmt::Display for BackupFileName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let reason =
-            REASON_NAMES.iter().find(|(reason, _)| *reason == self.reason).map_or("", |(_, word)| word);
+        let reason = self.reason.name();
         let suffix = if self.encrypted { ".age" } else { "" };
         write!(f, "{reason}-{}-{}.tar.gz{suffix}", self.node, self.created.strftime(TIME_FORMAT))
     }
@@ -138,7 +152,11 @@ impl Schedule {
         }
         let mut own: Vec<&BackupFileName> =
             names.iter().filter(|name| name.reason == taken.reason && name.node == taken.node).collect();
+
+        // `false` sorts first. Backups from a clock that was ahead must not displace the real latest ones.
         own.sort_by_key(|name| (name.created <= taken.created, name.created));
-        own.into_iter().rev().skip(self.retention.max(1)).cloned().collect()
+        // The backup that has just been taken stays even with a retention of zero.
+        let kept = self.retention.max(1);
+        own.into_iter().rev().skip(kept).cloned().collect()
     }
 }

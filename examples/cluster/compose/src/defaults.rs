@@ -44,7 +44,7 @@ impl ClusterDefaults {
             || node.runtime.capabilities("").await.is_ok_and(|capabilities| capabilities.simulated);
 
         if matches!(node.policies, PolicyEnforcement::Unset) {
-            let dataplane = node.proxy.as_ref().map(|(dataplane, _)| dataplane);
+            let dataplane = node.proxy.as_ref().map(|proxy| &proxy.dataplane);
             if !is_simulated {
                 node.policies = PolicyEnforcement::by(dataplane).unwrap_or(PolicyEnforcement::FailClosed);
             } else if self.has_simulated_policies {

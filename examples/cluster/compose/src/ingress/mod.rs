@@ -7,6 +7,7 @@ mod peers;
 mod policy_check;
 mod rbac;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use tokio::sync::watch;
 use crate::assembly::CustomizeFn;
 use crate::cores::PerCoreRuntimes;
 use crate::{ComponentAssembler, Error, Result};
-use peers::{Confirmations, IngressNodeTracker, publish_node};
+use peers::{Confirmations, IngressNodeTracker, WorkerAccess, publish_node};
 use policy_check::EnforcedPolicies;
 
 pub use kube_netproxy_ingress::internal::{ForwardedPort, with_forwarded_ports};
@@ -125,29 +126,30 @@ impl IngressController {
         let (peers, peers_receiver) = watch::channel(Peers::default());
         if assembly.is_control_plane() {
             let supervisor = &assembly.supervisor;
-            let (has_workers, workers) = watch::channel(None);
+            let (worker_access, access) = watch::channel(WorkerAccess::Unmanaged);
             let tracker = IngressNodeTracker {
                 node: node.to_owned(),
                 addresses,
                 is_ha: self.leader_election,
                 shares_secrets: self.share_secrets,
                 peers,
-                has_workers,
+                worker_access,
             };
             supervisor.spawn("ingress", tracker.run(assembly.admin(), supervisor.shutdown()));
 
             let mut secrets = proxy.secrets();
             let mut config_maps = proxy.config_maps();
             if !self.share_secrets {
-                // The empty sets revoke what was shared before.
-                secrets = watch::channel(Default::default()).1;
-                config_maps = secrets.clone();
+                // A set that stays empty revokes what was shared before.
+                let (_, nothing) = watch::channel(BTreeSet::new());
+                secrets = nothing.clone();
+                config_maps = nothing;
             }
             let share_secrets =
-                rbac::run_access_sync(assembly.admin(), rbac::SECRETS, secrets, workers.clone());
+                rbac::run_access_sync(assembly.admin(), rbac::SECRETS, secrets, access.clone());
             supervisor.spawn_until_shutdown("ingress", share_secrets);
             let share_config_maps =
-                rbac::run_access_sync(assembly.admin(), rbac::CONFIG_MAPS, config_maps, workers);
+                rbac::run_access_sync(assembly.admin(), rbac::CONFIG_MAPS, config_maps, access);
             supervisor.spawn_until_shutdown("ingress", share_config_maps);
         }
         proxy.with_peers(peers_receiver)

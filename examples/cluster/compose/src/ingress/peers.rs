@@ -111,8 +111,18 @@ pub(super) struct IngressNodeTracker {
     pub(super) is_ha: bool,
     pub(super) shares_secrets: bool,
     pub(super) peers: watch::Sender<Peers>,
-    /// Publishes whether any worker node serves Ingresses. `None` unless this node is the leader.
-    pub(super) has_workers: watch::Sender<Option<bool>>,
+    pub(super) worker_access: watch::Sender<WorkerAccess>,
+}
+
+/// The access to Secrets and ConfigMaps that this control plane node has to give to the workers' ingress proxies.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum WorkerAccess {
+    /// This node is not the leader, or has not listed the nodes yet, and leaves the Roles alone.
+    Unmanaged,
+    /// A worker serves Ingresses.
+    Granted,
+    /// No worker serves Ingresses.
+    Revoked,
 }
 
 impl IngressNodeTracker {
@@ -193,7 +203,14 @@ impl IngressNodeTracker {
         local.ready = true;
         peers.nodes.insert(self.node.clone(), local);
 
-        send_if_changed(&self.has_workers, if is_elected { Some(has_workers) } else { None });
+        let access = if !is_elected {
+            WorkerAccess::Unmanaged
+        } else if has_workers {
+            WorkerAccess::Granted
+        } else {
+            WorkerAccess::Revoked
+        };
+        send_if_changed(&self.worker_access, access);
         send_if_changed(&self.peers, peers);
     }
 }

@@ -12,6 +12,7 @@ use kube_ctrl_informer::outage::{self, Outage};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
+use super::peers::WorkerAccess;
 use crate::rbac::{self, LIST_WATCH, RBAC_API_VERSION, rule};
 use crate::{Failure, objects};
 
@@ -63,17 +64,16 @@ pub(super) async fn run_access_sync(
     admin: Client,
     resource: SharedResource,
     mut used: watch::Receiver<BTreeSet<Key>>,
-    mut has_workers: watch::Receiver<Option<bool>>,
+    mut worker_access: watch::Receiver<WorkerAccess>,
 ) {
     let mut outage = Outage::default();
     loop {
         let in_use = used.borrow_and_update().clone();
-        let workers = *has_workers.borrow_and_update();
-        let synced = match workers {
-            Some(true) => sync_roles(&admin, resource, in_use).await,
-            Some(false) => sync_roles(&admin, resource, BTreeSet::new()).await,
-            // Another node is the leader.
-            None => Ok(()),
+        let access = *worker_access.borrow_and_update();
+        let synced = match access {
+            WorkerAccess::Granted => sync_roles(&admin, resource, in_use).await,
+            WorkerAccess::Revoked => sync_roles(&admin, resource, BTreeSet::new()).await,
+            WorkerAccess::Unmanaged => Ok(()),
         };
 
         let delay = match synced {
@@ -90,7 +90,7 @@ pub(super) async fn run_access_sync(
 
         tokio::select! {
             Ok(()) = used.changed() => {}
-            Ok(()) = has_workers.changed() => {}
+            Ok(()) = worker_access.changed() => {}
             () = tokio::time::sleep(delay) => {}
         }
     }

@@ -80,16 +80,28 @@ pub struct Node {
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) config: Config,
     pub(crate) storage: Vec<Arc<dyn StoragePlugin>>,
-    pub(crate) proxy: Option<(Arc<dyn Dataplane>, kube_netproxy::Config)>,
+    pub(crate) proxy: Option<ProxySetup>,
     pub(crate) policies: PolicyEnforcement,
     /// Whether the node is simulated, whatever its runtime says.
     pub(crate) is_simulated: bool,
     pub(crate) dns: Option<ClusterDnsServer>,
     #[cfg(feature = "embedded")]
     routes: Option<kube_node::internal::network::mesh::Mesh>,
-    listener: Option<(TcpListener, Arc<rustls::ServerConfig>)>,
+    listener: Option<KubeletListener>,
     /// The mutex exists only to keep `Node` `Sync`.
     hooks: parking_lot::Mutex<NodeStartupHooks>,
+}
+
+/// The backend and the configuration of a node's kube-proxy.
+pub(crate) struct ProxySetup {
+    pub(crate) dataplane: Arc<dyn Dataplane>,
+    config: kube_netproxy::Config,
+}
+
+/// The socket on which a node serves the kubelet API.
+struct KubeletListener {
+    socket: TcpListener,
+    tls: Arc<rustls::ServerConfig>,
 }
 
 #[derive(Default)]
@@ -192,7 +204,7 @@ impl Node {
     /// Runs a kube-proxy that programs `dataplane`, which also gets the [NetworkPolicies](Self#networkpolicies).
     /// The node's name and IPs are filled into `config`. Default: no kube-proxy.
     pub fn dataplane(self, dataplane: Arc<dyn Dataplane>, config: kube_netproxy::Config) -> Self {
-        Self { proxy: Some((dataplane, config)), ..self }
+        Self { proxy: Some(ProxySetup { dataplane, config }), ..self }
     }
 
     /// Customizes kube-proxy before it runs, for example to serve health check ports or expose its metrics.
@@ -234,7 +246,7 @@ impl Node {
 
     /// Serves the kubelet API (logs, exec, stats) over TLS, for an API server in another process.
     pub fn listen(self, listener: TcpListener, tls: Arc<rustls::ServerConfig>) -> Self {
-        Self { listener: Some((listener, tls)), ..self }
+        Self { listener: Some(KubeletListener { socket: listener, tls }), ..self }
     }
 
     /// Sets the connection limits and the reloadable TLS configuration of the listener of [`Node::listen`].

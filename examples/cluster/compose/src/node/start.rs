@@ -10,7 +10,7 @@ use kube_node::{Kubelet, KubeletServer};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::Node;
+use super::{KubeletListener, Node, ProxySetup};
 use crate::assembly::NetworkComponent;
 use crate::{ComponentAssembler, Error, Failure, Result, kubelets};
 
@@ -78,10 +78,10 @@ impl ComponentAssembler {
         for NetworkComponent { name, run, .. } in components {
             self.supervisor.spawn(name, run_after(before_network.clone(), run, stop.clone()));
         }
-        if let Some((listener, tls)) = listener {
+        if let Some(KubeletListener { socket, tls }) = listener {
             let served = kubelets::serve_tls_with(
                 running.server.clone(),
-                listener,
+                socket,
                 tls,
                 hooks.serve_config,
                 stop.clone(),
@@ -101,7 +101,7 @@ impl Node {
     ) -> Result<Vec<NetworkComponent>> {
         let name = self.config.node_name.clone();
         let mut components = Vec::new();
-        if let Some((dataplane, config)) = self.proxy.take() {
+        if let Some(ProxySetup { dataplane, config }) = self.proxy.take() {
             let config = kube_netproxy::Config {
                 node_name: name.clone(),
                 node_ips: self.config.node_ips.clone(),

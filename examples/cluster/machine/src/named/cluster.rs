@@ -13,6 +13,7 @@ use kube_cluster_programs::{client, host, json_file};
 use kube_node_host::user_namespace::UserNamespace;
 use tokio::time::Instant;
 
+use super::clusters::refused;
 use super::context::ContextName;
 use super::inside::admin::AdminRequest;
 use super::layout::{self, CONFIG, ClusterRecord, KUBECONFIG, LogFiles, SUPERVISOR};
@@ -342,6 +343,8 @@ impl NamedCluster {
         names.map(|name| layout::logs(&self.dir, &name)).collect()
     }
 
+    /// Reads the record again, since other commands change it. If that fails, as after a deletion, returns the
+    /// record from when the cluster was opened.
     pub(super) fn current_record(&self) -> ClusterRecord {
         ClusterRecord::read(&self.dir).unwrap_or_else(|_| self.record.clone())
     }
@@ -369,7 +372,6 @@ impl NamedCluster {
 
         let is_changed = record.spec != before;
         if is_changed {
-            let refused = |cause: Failure| Error::new(ErrorKind::Refused, cause.to_string());
             record.spec.check().map_err(refused)?;
             if record.has_started() {
                 record.spec.check_change_from(&before).map_err(refused)?;
@@ -470,6 +472,7 @@ impl NamedCluster {
         // After a rotation, only the former CA identifies the entries.
         let previous = fs::read_to_string(self.kubeconfig());
         let endpoints = self.call(request, START_TIMEOUT).await?;
+        // Before the first start, there was no kubeconfig.
         let previous = previous.or_else(|_| fs::read_to_string(self.kubeconfig()))?;
 
         for kubeconfig in ClusterRecord::read(&self.dir)?.kubeconfigs {
@@ -481,10 +484,13 @@ impl NamedCluster {
     }
 
     async fn call(&self, request: Request, timeout: Duration) -> Result<Vec<Endpoint>, Failure> {
-        let response = tokio::time::timeout(timeout, protocol::call(&self.dir, &request)).await;
-        let response = response.unwrap_or_else(|elapsed| Err(elapsed.into()));
-        Ok(response
-            .map_err(|error| format!("the supervisor of {} does not respond: {error}", self.name()))??)
+        let cause: Failure = match tokio::time::timeout(timeout, protocol::call(&self.dir, &request)).await {
+            // The response itself may be an error that the supervisor reports.
+            Ok(Ok(response)) => return Ok(response?),
+            Ok(Err(error)) => error,
+            Err(elapsed) => elapsed.into(),
+        };
+        Err(format!("the supervisor of {} does not respond: {cause}", self.name()).into())
     }
 
     /// Waits for another command, or for the rest of a cancelled call.

@@ -54,12 +54,14 @@ impl Clusters {
     /// Refuses an invalid name or spec, and a name that is taken.
     pub fn define(&self, name: &str, spec: ClusterSpec) -> Result<NamedCluster, Error> {
         helper::require_hook()?;
-        let spec = plan::check_name(name).and_then(|()| fit_to_host(spec)).map_err(refused)?;
+        plan::check_name(name).map_err(refused)?;
+        let spec = fit_to_host(spec).map_err(refused)?;
 
         let dir = self.dir.join(name);
         refuse_foreign(&dir)?;
-        fs::create_dir_all(&self.dir).map_err(|error| failed(&self.dir, &error))?;
+        fs::create_dir_all(&self.dir).map_err(|error| failed(&self.dir, error))?;
 
+        // Creating the directory claims the name, so only one of two concurrent calls succeeds.
         match DirBuilder::new().mode(0o700).create(&dir) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists && dir.join(RECORD).exists() => {
                 return Err(Error::new(
@@ -74,7 +76,7 @@ impl Clusters {
                     format!("{} is not a cluster: {remedy}", dir.display()),
                 ));
             }
-            created => created.map_err(|error| failed(&dir, &error))?,
+            created => created.map_err(|error| failed(&dir, error))?,
         }
 
         let record = ClusterRecord {
@@ -114,7 +116,7 @@ impl Clusters {
             ));
         }
 
-        let cluster = NamedCluster::read(&dir.canonicalize().map_err(|error| failed(&dir, &error))?)?;
+        let cluster = NamedCluster::read(&dir.canonicalize().map_err(|error| failed(&dir, error))?)?;
         match cluster.name() {
             own if own == name => Ok(cluster),
             own => Err(Error::new(
@@ -131,7 +133,7 @@ impl Clusters {
     pub fn list(&self) -> Result<Vec<NamedCluster>, Error> {
         let entries = match fs::read_dir(&self.dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            entries => entries.map_err(|error| failed(&self.dir, &error))?,
+            entries => entries.map_err(|error| failed(&self.dir, error))?,
         };
 
         let entries = entries.flatten().filter(|entry| entry.path().join(RECORD).exists());
@@ -173,6 +175,7 @@ pub fn prune_layers(clusters: &Clusters) -> Result<Vec<CachedLayer>, Error> {
     Ok(layer_cache::prune(&clusters.dir)?)
 }
 
+/// Validates the spec of a new cluster, and moves its default ranges away from the host's networks.
 fn fit_to_host(mut spec: ClusterSpec) -> Result<ClusterSpec, Failure> {
     // The spec may be that of another cluster.
     for node in &mut spec.nodes {
@@ -186,6 +189,7 @@ fn fit_to_host(mut spec: ClusterSpec) -> Result<ClusterSpec, Failure> {
     }
 
     host_checks::choose_ranges(&mut spec)?;
+    // The ranges may have been replaced, and the new ones must pass the same checks.
     spec.check()?;
     Ok(spec)
 }
@@ -197,10 +201,22 @@ fn refuse_foreign(dir: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-fn refused(cause: Failure) -> Error {
+/// Turns a failed validation into a refusal.
+///
+/// Only its message is kept, because [`Error::new`] would prefer the kind of a cause that has one, such as
+/// `InvalidConfig`, to the documented `Refused`.
+pub(super) fn refused(cause: Failure) -> Error {
     Error::new(ErrorKind::Refused, cause.to_string())
 }
 
-fn failed(path: &Path, error: &io::Error) -> Failure {
-    format!("{}: {error}", path.display()).into()
+/// A directory could not be created, resolved or read.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {source}", path.display())]
+struct DirectoryError {
+    path: PathBuf,
+    source: io::Error,
+}
+
+fn failed(path: &Path, source: io::Error) -> Failure {
+    DirectoryError { path: path.to_owned(), source }.into()
 }

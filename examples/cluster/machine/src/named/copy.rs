@@ -18,9 +18,16 @@ pub(super) fn original(record: &ClusterRecord, dir: &Path) -> Option<PathBuf> {
     let created_at = record.layer_cache.as_ref().map(|cache| cache.with_file_name(&record.name));
     let home = record.home.clone().or(created_at).filter(|home| !is_same_file(home, dir))?;
 
-    let identity = |dir| Some(DataDirRecord::read(&record.nodes(dir).first()?.data_dir())?.id);
-    let is_copy = identity(dir)? == identity(&home)?;
-    if is_copy { Some(home) } else { None }
+    // After a move, an unrelated cluster may have been created at the former place. A copy has its original's ID.
+    let own = first_node_record(record, dir)?;
+    let at_home = first_node_record(record, &home)?;
+    if own.id == at_home.id { Some(home) } else { None }
+}
+
+/// Reads the record of the first node's data directory, for the cluster in `dir`.
+fn first_node_record(record: &ClusterRecord, dir: &Path) -> Option<DataDirRecord> {
+    let data_dir = record.nodes(dir).first()?.data_dir();
+    DataDirRecord::read(&data_dir)
 }
 
 /// Refuses a copy whose nodes would keep their volumes in the same mount as the original's.

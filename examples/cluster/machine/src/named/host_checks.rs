@@ -16,10 +16,16 @@ pub(super) fn choose_ranges(spec: &mut ClusterSpec) -> Result<(), Failure> {
     let machine = spec.first_machine()?;
     let configured = machine.ranges.primary();
 
-    // A range that the user has chosen is kept even if it overlaps. The cluster's status then names it.
-    let chosen = ranges::choose_initial(&machine, drop);
-    let Ok(chosen) = chosen.or_else(|_| ranges::choose_initial(&MachineConfig::new("/"), drop)) else {
-        return Ok(());
+    // A range that the user has set is kept even if it overlaps, and the cluster's status then names it. Such a range
+    // makes the choice fail, so the others are then chosen as if none were set.
+    let choice = ranges::choose_initial(&machine, drop)
+        .or_else(|_| ranges::choose_initial(&MachineConfig::new("/"), drop));
+    let chosen = match choice {
+        Ok(chosen) => chosen,
+        Err(error) => {
+            tracing::debug!(%error, "failed to choose free ranges, so the cluster keeps the defaults");
+            return Ok(());
+        }
     };
 
     for kind in CidrKind::ALL {

@@ -24,6 +24,8 @@ pub(super) const HOST_NAMES: [&str; 2] = ["host.cluster.internal", "host.docker.
 const MAX_NODES: usize = 99;
 /// The longest name that leaves room for `-control-plane99` in a DNS label.
 const MAX_NAME_LENGTH: usize = 47;
+/// The threshold of disk usage, in percent, that turns the kubelet's image garbage collection off.
+const IMAGE_GC_OFF: u8 = 100;
 
 pub(super) fn check_name(name: &str) -> Result<(), Failure> {
     if dns1123_subdomain(name).is_empty() && name.len() <= MAX_NAME_LENGTH {
@@ -120,6 +122,8 @@ impl ClusterSpec {
         self.machine(self.unnamed_nodes().first().ok_or("the cluster has no node")?)
     }
 
+    /// Returns a node's configuration. Each layer overrides those before it: the fields of the spec, the cluster's
+    /// settings, the node's arguments, and the node's settings.
     pub(super) fn machine(&self, node: &NamedNode) -> Result<MachineConfig, Failure> {
         let mut config = self.base_machine(node);
         self.settings.part_for(node).apply(&mut config)?;
@@ -161,7 +165,7 @@ impl ClusterSpec {
             let mut thresholds = config.settings().eviction_hard;
             thresholds.retain(|signal, _| signal.starts_with("memory"));
             config.cluster.eviction_hard = Some(thresholds);
-            config.cluster.image_gc_high_threshold = Some(100);
+            config.cluster.image_gc_high_threshold = Some(IMAGE_GC_OFF);
 
             config.cluster.disable.clone_from(&self.disable);
             config.cluster.cluster_domain.clone_from(&self.cluster_domain);
@@ -197,6 +201,7 @@ impl ClusterSpec {
         Ok(config.validate()?)
     }
 
+    /// Returns the nodes for a use in which the cluster's name and directory do not matter. A spec has neither.
     fn unnamed_nodes(&self) -> Vec<NamedNode> {
         nodes("any", self, Path::new(""))
     }

@@ -123,6 +123,7 @@ pub(super) async fn lock_and_clean(mut machine: MachineConfig, reporter: &Report
     }
 
     let inspected = DataDir::inspect(&dir)?;
+    // A directory that a first start would accept has nothing to clean. Any other foreign one is an error.
     if !inspected.is_ours() && inspected.check().is_ok() {
         reporter.say(&format!("no cluster has run in {}; nothing was changed", dir.display()));
         return Ok(());
@@ -155,6 +156,9 @@ pub(crate) async fn clean_locked(machine: &MachineConfig, reporter: &Reporter) -
     let built_in = built_in_runtime(machine);
     let neighbors = Neighbors::find(&dir).except_runtime(&built_in);
     let host_owner = neighbors.host_owner();
+
+    // The record of an unknown or a custom runtime refuses every other runtime, so it is released with the pods. The
+    // pods of an unknown one are reached only if the caller has named it.
     let releases_runtime = match LastRuntime::read(&dir) {
         Some(LastRuntime::UnknownCri) => machine.node.concrete_runtime().is_some(),
         _ => last_runtime::is_custom(machine),

@@ -48,6 +48,15 @@ pub(crate) struct JoinRecord {
     used_inputs: Vec<String>,
 }
 
+/// Whether a joined machine has used the address, token and CA hash of a request before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum InputStatus {
+    New,
+    Used,
+    /// An earlier release ran last, and kept no record of its input.
+    Unknown,
+}
+
 /// Returns the log flags of a joined machine's last start. An unreadable record is left for the start to report.
 pub fn saved_log_flags(data_dir: &Path) -> LogFlags {
     JoinRecord::read(data_dir).ok().flatten().and_then(|joined| joined.log).unwrap_or_default()
@@ -95,16 +104,19 @@ impl JoinRecord {
         Ok(self.with_settings(machine))
     }
 
-    /// Whether the machine has used this address, token and CA hash before. `None` if it kept no record of that.
-    pub(crate) fn has_used(&self, request: &JoinRequest) -> Option<bool> {
+    /// Returns whether the machine has used this address, token and CA hash before.
+    pub(crate) fn input_status(&self, request: &JoinRequest) -> InputStatus {
         if self.used_inputs.is_empty() {
-            return None;
+            InputStatus::Unknown
+        } else if self.used_inputs.contains(&input_digest(request)) {
+            InputStatus::Used
+        } else {
+            InputStatus::New
         }
-        Some(self.used_inputs.contains(&input_digest(request)))
     }
 
     pub(crate) fn mark_used(&mut self, request: &JoinRequest) {
-        if self.has_used(request) == Some(true) {
+        if self.input_status(request) == InputStatus::Used {
             return;
         }
 

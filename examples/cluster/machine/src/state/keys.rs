@@ -18,14 +18,25 @@ pub(crate) fn short_hash(bytes: &[u8]) -> String {
     hex::encode(&hash(&SHA256, bytes).as_ref()[..4])
 }
 
-fn read_ca_and_sa_key(dir: &Path) -> Option<[String; 2]> {
-    let read = |file| kube_shared_base::text::read(dir.join("pki").join(file)).ok();
-    Some([read("ca.crt")?, read("sa.key")?])
+/// The PEM bundles of a control plane node. Each has an old and a new entry during a rotation.
+struct KeyFiles {
+    cas: String,
+    service_account_keys: String,
+}
+
+impl KeyFiles {
+    /// Returns `None` unless both files can be read. A worker has neither.
+    fn read(dir: &Path) -> Option<Self> {
+        let cas = kube_shared_base::text::read(dir.join("pki/ca.crt")).ok()?;
+        let service_account_keys = kube_shared_base::text::read(dir.join("pki/sa.key")).ok()?;
+        Some(Self { cas, service_account_keys })
+    }
 }
 
 /// Returns a digest of the CAs and service account keys, or `None` if the machine has none, as on a worker.
 pub(crate) fn digest(dir: &Path) -> Option<String> {
-    read_ca_and_sa_key(dir).map(|pems| short_hash(pems.concat().as_bytes()))
+    let KeyFiles { cas, service_account_keys } = KeyFiles::read(dir)?;
+    Some(short_hash(format!("{cas}{service_account_keys}").as_bytes()))
 }
 
 /// Splits a PEM bundle into its certificates.
@@ -45,13 +56,15 @@ impl TrustedKeys {
     }
 
     pub(crate) fn read(dir: &Path) -> Result<Self, Failure> {
-        let [cas, keys] = read_ca_and_sa_key(dir)
+        let files = KeyFiles::read(dir)
             .ok_or_else(|| format!("{} has no CA: is this a control plane node?", dir.display()))?;
-        let mut trusted = Self::cas(&cas);
-        trusted.0.insert(
-            SERVICE_ACCOUNT_KEYS,
-            keys.split("-----BEGIN").skip(1).map(|key| short_hash(key.as_bytes())).collect(),
-        );
+
+        // The text before the first PEM header is no key.
+        let keys = files.service_account_keys.split("-----BEGIN").skip(1);
+        let fingerprints = keys.map(|key| short_hash(key.as_bytes())).collect();
+
+        let mut trusted = Self::cas(&files.cas);
+        trusted.0.insert(SERVICE_ACCOUNT_KEYS, fingerprints);
         Ok(trusted)
     }
 
@@ -67,23 +80,42 @@ impl TrustedKeys {
     /// Whether a node with these annotations already signs with a key that this machine trusts but does not
     /// sign with.
     pub(crate) fn is_overtaken_by(&self, annotations: &BTreeMap<String, String>) -> bool {
-        self.0.iter().any(|(key, own)| {
-            let signer = annotations.get(*key).and_then(|theirs| theirs.split(',').next());
-            own.iter().skip(1).any(|new| Some(new.as_str()) == signer)
-        })
+        for (annotation, own) in &self.0 {
+            if let Some(theirs) = annotations.get(*annotation)
+                && let Some((_own_signer, others)) = own.split_first()
+                && others.iter().any(|key| key == signing_key(theirs))
+            {
+                return true;
+            }
+        }
+        false
     }
 
     /// Whether a node with these annotations has completed the same rotation `step` as this machine.
     pub(crate) fn is_shared_by(&self, annotations: &BTreeMap<String, String>, step: RotationStep) -> bool {
-        self.0.iter().filter(|(_, own)| own.len() > 1).all(|(key, own)| {
-            // A worker has no service account keys, and so lists none.
-            let Some(theirs) = annotations.get(*key) else { return *key == SERVICE_ACCOUNT_KEYS };
-            match step {
-                RotationStep::Trusted => own.iter().all(|key| theirs.split(',').any(|known| known == key)),
-                _ => theirs.split(',').next() == own.first().map(String::as_str),
+        for (annotation, own) in &self.0 {
+            // A list with a single key is not being rotated.
+            let [own_signer, _, ..] = own.as_slice() else { continue };
+
+            let has_completed = match (annotations.get(*annotation), step) {
+                // A worker has no service account keys, and so lists none.
+                (None, _) => *annotation == SERVICE_ACCOUNT_KEYS,
+                (Some(theirs), RotationStep::Trusted) => {
+                    own.iter().all(|key| theirs.split(',').any(|known| known == key))
+                }
+                (Some(theirs), _) => own_signer == signing_key(theirs),
+            };
+            if !has_completed {
+                return false;
             }
-        })
+        }
+        true
     }
+}
+
+/// Returns the first fingerprint in an annotation, which is that of the node's signing key.
+fn signing_key(fingerprints: &str) -> &str {
+    fingerprints.split(',').next().unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -83,6 +83,7 @@ impl ControlPlaneMembership {
         json_file::write(&dir.join(FILE), self)
     }
 
+    /// Removes the record, and also `state.json`, which lives only as long as the machine's cluster.
     pub(crate) fn forget(dir: &Path) -> Result<(), Failure> {
         json_file::remove(&dir.join(history::FILE))?;
         json_file::remove(&dir.join(FILE))
@@ -143,11 +144,16 @@ impl ControlPlaneMembership {
     pub(crate) fn etcd_flags(&self, pki: &str) -> [String; 8] {
         // The existing member is listed in `--initial-cluster` under the placeholder name `Sponsor`, which
         // cannot collide with a node name because node names are lowercase.
-        let sponsor = self.sponsor.map(|at| format!(",Sponsor={}", url(at, PEER_PORT))).unwrap_or_default();
+        let mut members = vec![format!("{}={}", self.node, self.peer_url())];
+        if let Some(sponsor) = self.sponsor {
+            members.push(format!("Sponsor={}", url(sponsor, PEER_PORT)));
+        }
+        let state = if self.sponsor.is_some() { "existing" } else { "new" };
+
         [
             format!("--initial-advertise-peer-urls={}", self.peer_url()),
-            format!("--initial-cluster={}={}{sponsor}", self.node, self.peer_url()),
-            format!("--initial-cluster-state={}", if sponsor.is_empty() { "new" } else { "existing" }),
+            format!("--initial-cluster={}", members.join(",")),
+            format!("--initial-cluster-state={state}"),
             format!("--initial-cluster-token={}", self.cluster_token()),
             format!("--listen-peer-urls={}", url(self.listen_address(), PEER_PORT)),
             format!("--peer-cert-file={pki}/server.crt"),

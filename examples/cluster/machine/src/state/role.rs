@@ -56,29 +56,12 @@ impl PersistedJoinState {
     pub(crate) fn read(dir: &Path) -> Result<Self, Failure> {
         let joined = JoinRecord::read(dir)?;
         let membership = ControlPlaneMembership::read(dir)?;
-        let mut records =
-            Self { role: MachineRole::New, joined, membership, was_restored: former_join::was_restored(dir) };
-
-        let is_learner =
-            |membership: &ControlPlaneMembership| membership.sponsor.is_some() && !membership.votes;
-        records.role = match (&records.joined, &records.membership) {
-            _ if records.departure().is_some() => MachineRole::Leaving,
-            (Some(_), Some(own)) if is_learner(own) && SharedKeys::exist(dir, own) => MachineRole::Learner,
-            (_, Some(own)) if is_learner(own) => MachineRole::Enrolling,
-            (Some(_), Some(_)) => MachineRole::ControlPlane,
-            (None, Some(_)) => MachineRole::FirstMember,
-            (Some(_), None) => MachineRole::Worker,
-            (None, None) if dir.join("pki/ca.key").exists() => MachineRole::First,
-            (None, None) => MachineRole::New,
-        };
-        Ok(records)
+        let role = MachineRole::detect(dir, joined.as_ref(), membership.as_ref());
+        Ok(Self { role, joined, membership, was_restored: former_join::was_restored(dir) })
     }
 
     pub(crate) fn departure(&self) -> Option<&LeaveMarker> {
-        match &self.membership {
-            Some(membership) => membership.departure.as_ref(),
-            None => self.joined.as_ref()?.departure.as_ref(),
-        }
+        leave_marker(self.joined.as_ref(), self.membership.as_ref())
     }
 
     pub(crate) fn node(&self) -> Option<&str> {
@@ -87,7 +70,41 @@ impl PersistedJoinState {
     }
 }
 
+/// Returns the marker of an unfinished leave. A control plane node has it in its membership record.
+fn leave_marker<'a>(
+    joined: Option<&'a JoinRecord>,
+    membership: Option<&'a ControlPlaneMembership>,
+) -> Option<&'a LeaveMarker> {
+    match membership {
+        Some(membership) => membership.departure.as_ref(),
+        None => joined?.departure.as_ref(),
+    }
+}
+
 impl MachineRole {
+    fn detect(dir: &Path, joined: Option<&JoinRecord>, membership: Option<&ControlPlaneMembership>) -> Self {
+        if leave_marker(joined, membership).is_some() {
+            return Self::Leaving;
+        }
+
+        // A control plane join writes the membership record first, and then the keys and the join record.
+        if let Some(own) = membership
+            && own.sponsor.is_some()
+            && !own.votes
+        {
+            let is_saved = joined.is_some() && SharedKeys::exist(dir, own);
+            return if is_saved { Self::Learner } else { Self::Enrolling };
+        }
+
+        match (joined, membership) {
+            (Some(_), Some(_)) => Self::ControlPlane,
+            (None, Some(_)) => Self::FirstMember,
+            (Some(_), None) => Self::Worker,
+            (None, None) if dir.join("pki/ca.key").exists() => Self::First,
+            (None, None) => Self::New,
+        }
+    }
+
     /// Returns the error message for a machine that cannot start because a join or leave was interrupted.
     pub(crate) fn interruption_message(self, dir: &Path) -> Option<String> {
         let dir = dir.display();

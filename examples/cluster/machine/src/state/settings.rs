@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use ipnet::IpNet;
+use kube::ResourceExt;
 use kube::api::DynamicObject;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::json_file;
@@ -227,40 +228,51 @@ impl PublishedSettings {
     }
 
     /// Parses the `kubeadm-config` and `kubelet-config` ConfigMaps.
+    ///
+    /// Fails if a document, a primary CIDR or the features are malformed. Any other malformed value counts as unset.
     pub(crate) fn read(cluster: &DynamicObject, kubelet: &DynamicObject) -> Result<Self, Failure> {
         let cluster_config = CLUSTER.parse(cluster)?;
         let kubelet_config = KUBELET.parse(kubelet)?;
         let (cluster_cidr, second_cluster_cidr) = parse_subnets(&cluster_config, "podSubnet")?;
         let (service_cidr, second_service_cidr) = parse_subnets(&cluster_config, "serviceSubnet")?;
 
-        let annotation = |key: &str| cluster.metadata.annotations.as_ref()?.get(key);
         let dns = kubelet_config["clusterDNS"].as_array().into_iter().flatten();
         let cluster_domain =
             kubelet_config["clusterDomain"].as_str().and_then(|text| domain::parse(text).ok());
+
+        let mut shared_fields = Map::new();
+        for name in kubelet::FIELDS {
+            if let Some(value) = kubelet_config.get(name) {
+                shared_fields.insert(name.to_owned(), value.clone());
+            }
+        }
+
+        let annotations = cluster.annotations();
+        let features = match annotations.get(FEATURES) {
+            Some(text) => serde_json::from_str(text)?,
+            None => BuiltInComponentSettings::default(),
+        };
 
         let published = Self {
             cluster_cidr,
             service_cidr,
             second_cluster_cidr,
             second_service_cidr,
-            load_balancer_cidr: annotation(LOAD_BALANCER_CIDR).and_then(|range| range.parse().ok()),
+            load_balancer_cidr: annotations.get(LOAD_BALANCER_CIDR).and_then(|range| range.parse().ok()),
             dns: dns.filter_map(|ip| ip.as_str()?.parse().ok()).collect(),
             domain: cluster_domain.unwrap_or_else(|| domain::DEFAULT.into()),
-            pod_network: annotation(POD_NETWORK).cloned(),
-            kubelet: kubelet::FIELDS
-                .into_iter()
-                .filter_map(|name| Some((name.to_owned(), kubelet_config.get(name)?.clone())))
-                .collect(),
-            features: annotation(FEATURES)
-                .map(|text| serde_json::from_str(text))
-                .transpose()?
+            pod_network: annotations.get(POD_NETWORK).cloned(),
+            kubelet: shared_fields,
+            features,
+            ingress_ports: annotations.get(INGRESS_PORTS).and_then(|text| serde_json::from_str(text).ok()),
+            owners: annotations
+                .get(OWNERS)
+                .and_then(|text| serde_json::from_str(text).ok())
                 .unwrap_or_default(),
-            ingress_ports: annotation(INGRESS_PORTS).and_then(|text| serde_json::from_str(text).ok()),
-            owners: annotation(OWNERS).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default(),
         };
 
-        Ok(published
-            .with_first_machine_as_owner(cluster_config["controlPlaneEndpoint"].as_str().unwrap_or_default()))
+        let endpoint = cluster_config["controlPlaneEndpoint"].as_str().unwrap_or_default();
+        Ok(published.with_first_machine_as_owner(endpoint))
     }
 
     /// Makes the machine at `endpoint` the owner of all cluster-wide settings, if the ConfigMap comes from an

@@ -15,19 +15,38 @@ use crate::config::{BuiltinComponent, labels};
 use crate::named::spec::{ClusterSpec, NodeRole, NodeSpec};
 
 const UNSUPPORTED: &str = "not supported";
+/// kube-proxy's default port for metrics.
+const PROXY_METRICS_PORT: u16 = 10249;
 
 /// One value that a patch sets.
 struct Setting {
-    /// The keys that lead to the value, after the kind of the patched document.
+    /// The kind of the patched document, followed by the keys that lead to the value.
     path: Vec<String>,
     value: Value,
+}
+
+/// The part of kind's file that has a patch.
+#[derive(Clone, Copy)]
+enum PatchScope {
+    Cluster,
+    /// The node at this index of `nodes`.
+    Node(usize),
+}
+
+impl PatchScope {
+    fn includes(self, node_index: usize) -> bool {
+        match self {
+            Self::Cluster => true,
+            Self::Node(index) => index == node_index,
+        }
+    }
 }
 
 impl Conversion {
     pub(super) fn apply_kubeadm_patches(&mut self, cluster: &KindCluster) {
         let mut aliases = AliasBudget::default();
         self.apply_patches(
-            None,
+            PatchScope::Cluster,
             &cluster.kubeadm_config_patches,
             &cluster.kubeadm_json_patches,
             &mut aliases,
@@ -35,7 +54,7 @@ impl Conversion {
 
         for (index, node) in cluster.nodes.iter().enumerate() {
             self.apply_patches(
-                Some(index),
+                PatchScope::Node(index),
                 &node.kubeadm_config_patches,
                 &node.kubeadm_json_patches,
                 &mut aliases,
@@ -47,29 +66,29 @@ impl Conversion {
     /// Applies the patches of one node, or those of the cluster.
     fn apply_patches(
         &mut self,
-        node: Option<usize>,
+        scope: PatchScope,
         patches: &[String],
         json_patches: &[KindJsonPatch],
         aliases: &mut AliasBudget,
     ) {
-        let owner = node.map(|index| format!("nodes[{index}].")).unwrap_or_default();
+        let prefix = match scope {
+            PatchScope::Cluster => String::new(),
+            PatchScope::Node(index) => format!("nodes[{index}]."),
+        };
 
         for (index, patch) in patches.iter().enumerate() {
-            self.apply_settings(
-                &format!("{owner}kubeadmConfigPatches[{index}]"),
-                node,
-                merge_patch_settings(patch, aliases),
-            );
+            let field = format!("{prefix}kubeadmConfigPatches[{index}]");
+            self.apply_settings(&field, scope, merge_patch_settings(patch, aliases));
         }
         for (index, patch) in json_patches.iter().enumerate() {
-            let field = format!("{owner}kubeadmConfigPatchesJSON6902[{index}]");
-            self.apply_settings(&field, node, json_patch_settings(patch, aliases));
+            let field = format!("{prefix}kubeadmConfigPatchesJSON6902[{index}]");
+            self.apply_settings(&field, scope, json_patch_settings(patch, aliases));
         }
     }
 
-    fn apply_settings(&mut self, field: &str, node: Option<usize>, settings: Result<Vec<Setting>, Failure>) {
+    fn apply_settings(&mut self, field: &str, scope: PatchScope, settings: Result<Vec<Setting>, Failure>) {
         for setting in self.check(field, settings).unwrap_or_default() {
-            let outcome = apply(&mut self.spec, node, &setting);
+            let outcome = apply(&mut self.spec, scope, &setting);
             self.check(&format!("{field}: {}", setting.path.join(".")), outcome);
         }
     }
@@ -112,6 +131,7 @@ fn json_patch_settings(patch: &KindJsonPatch, aliases: &mut AliasBudget) -> Resu
         }
 
         let pointer = format!("{}{}", patch.kind, text(&operation["path"]));
+        // In a JSON pointer, `/-` appends to a list. That counts as a list of this one item.
         let (pointer, value) = match pointer.strip_suffix("/-") {
             Some(list) => (list, json!([operation["value"]])),
             None => (pointer.as_str(), operation["value"].clone()),
@@ -124,6 +144,7 @@ fn json_patch_settings(patch: &KindJsonPatch, aliases: &mut AliasBudget) -> Resu
 /// Splits a value into settings. Extra arguments are a map until kubeadm's v1beta3, and a list since.
 fn flatten(path: Vec<String>, value: &Value) -> Vec<Setting> {
     let child = |key: String, value: &Value| flatten([&path[..], &[key]].concat(), value);
+    // A field of the kubelet's configuration becomes one flag, even if it is a map.
     let is_kubelet_field = matches!(&path[..], [kind, _] if kind == "KubeletConfiguration");
     let is_arguments = path.last().is_some_and(|key| key == "extraArgs" || key == "kubeletExtraArgs");
 
@@ -141,24 +162,25 @@ fn flatten(path: Vec<String>, value: &Value) -> Vec<Setting> {
 
 /// As in kind, `kubeadm init` configures the first control plane node and the cluster, and `kubeadm join` each other
 /// node. A patch of a document that its node does not read has no effect.
-fn apply(spec: &mut ClusterSpec, node: Option<usize>, setting: &Setting) -> Result<(), Failure> {
+fn apply(spec: &mut ClusterSpec, scope: PatchScope, setting: &Setting) -> Result<(), Failure> {
     let path: Vec<_> = setting.path.iter().map(String::as_str).collect();
     let value = &setting.value;
     let first = spec.nodes.iter().position(|node| node.role == NodeRole::ControlPlane);
+    let is_of_joining_node = matches!(scope, PatchScope::Node(index) if Some(index) != first);
 
     match &path[..] {
         [_, "kind" | "apiVersion" | "metadata", ..] => Ok(()),
         [kind @ ("InitConfiguration" | "JoinConfiguration"), "nodeRegistration", rest @ ..] => {
             for (index, target) in spec.nodes.iter_mut().enumerate() {
                 let document = if Some(index) == first { "InitConfiguration" } else { "JoinConfiguration" };
-                if *kind == document && node.is_none_or(|node| node == index) {
+                if *kind == document && scope.includes(index) {
                     set_registration(target, rest, value)?;
                 }
             }
             Ok(())
         }
-        ["ClusterConfiguration", ..] if node.is_some() && node != first => Ok(()),
-        _ if node.is_some() && node != first => Err("not supported for a single node".into()),
+        ["ClusterConfiguration", ..] if is_of_joining_node => Ok(()),
+        _ if is_of_joining_node => Err("not supported for a single node".into()),
         ["ClusterConfiguration", rest @ ..] => set_cluster(spec, rest, value),
         ["InitConfiguration", "skipPhases"] => skip_phases(spec, value),
         ["KubeletConfiguration", field] => {
@@ -167,7 +189,8 @@ fn apply(spec: &mut ClusterSpec, node: Option<usize>, setting: &Setting) -> Resu
         }
         ["KubeProxyConfiguration", "metricsBindAddress"] => {
             let address = text(value);
-            let address = if address.contains(':') { address } else { format!("{address}:10249") };
+            let address =
+                if address.contains(':') { address } else { format!("{address}:{PROXY_METRICS_PORT}") };
             set_argument(&PROXY, &mut spec.components.kube_proxy_arg, "metrics-bind-address", &address.into())
         }
         _ => Err(UNSUPPORTED.into()),

@@ -54,7 +54,8 @@ pub(in crate::named) fn run(dir: &Path) -> ExitCode {
             tokio::spawn(files::rotate_logs(supervisor.cluster.clone()));
             tokio::spawn(Arc::new(supervisor).serve(listener));
 
-            shutdown.run_until_cancelled(files::deletion(File::open(dir.join(RUN))?)).await;
+            let run_dir = File::open(dir.join(RUN))?;
+            shutdown.run_until_cancelled(files::wait_until_deleted(run_dir)).await;
             Ok(())
         },
     )
@@ -92,10 +93,21 @@ impl Supervisor {
 
     async fn serve(self: Arc<Self>, listener: UnixListener) {
         loop {
-            match listener.accept().await {
-                Ok((stream, _)) => _ = tokio::spawn(self.clone().respond(stream)),
-                Err(_) => tokio::time::sleep(relay::RETRY_DELAY).await,
-            }
+            let stream = match listener.accept().await {
+                Ok((stream, _)) => stream,
+                Err(error) => {
+                    tracing::debug!(%error, "failed to accept a command's connection, retrying");
+                    tokio::time::sleep(relay::RETRY_DELAY).await;
+                    continue;
+                }
+            };
+
+            let supervisor = self.clone();
+            tokio::spawn(async move {
+                if let Err(error) = supervisor.respond(stream).await {
+                    tracing::debug!(%error, "failed to respond to a command");
+                }
+            });
         }
     }
 
@@ -117,9 +129,11 @@ impl Supervisor {
             Request::Start => self.nodes.start_all().await?,
         }
 
+        // A start may have changed the credentials, so the watch of Services gets a new client.
         files::write_kubeconfig(&self.cluster, self.ports.api_port)?;
         let client = self.cluster.client().await?;
         let watch = services::publish(client, self.ports.clone()).await;
+        // Dropping the previous watch aborts its task.
         *self.service_watch.lock() = watch;
         Ok(())
     }

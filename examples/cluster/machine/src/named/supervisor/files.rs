@@ -24,13 +24,16 @@ pub(super) fn install_program(dir: &Path) -> io::Result<()> {
     let target = dir.join(PROGRAM);
     let own = fs::metadata(&source)?;
     let modified = own.modified()?;
-    if fs::metadata(&target)
-        .is_ok_and(|copy| copy.len() == own.len() && copy.modified().ok() == Some(modified))
-    {
+
+    // A copy gets the original's modification time last, so an incomplete one never counts as current.
+    let is_current = fs::metadata(&target)
+        .is_ok_and(|copy| copy.len() == own.len() && copy.modified().ok() == Some(modified));
+    if is_current {
         return Ok(());
     }
 
-    let _absent = fs::remove_file(&target);
+    // The nodes have hard links to an earlier copy, so it is unlinked and not overwritten. There may be none.
+    let _ = fs::remove_file(&target);
     fs::copy(&source, &target)?;
     let copy = File::open(&target)?;
     copy.set_permissions(Permissions::from_mode(PROGRAM_MODE))?;
@@ -52,7 +55,7 @@ pub(super) fn write_kubeconfig(cluster: &NamedCluster, api_port: u16) -> Result<
 }
 
 /// Returns once the open directory has been deleted, after which no command could stop the cluster.
-pub(super) async fn deletion(dir: File) {
+pub(super) async fn wait_until_deleted(dir: File) {
     while !dir.metadata().is_ok_and(|dir| dir.nlink() == 0) {
         tokio::time::sleep(CHECK_PERIOD).await;
     }
@@ -61,12 +64,21 @@ pub(super) async fn deletion(dir: File) {
 /// Copies and truncates each log that has grown too large, since its writers keep it open.
 pub(super) async fn rotate_logs(cluster: NamedCluster) {
     loop {
-        for LogFiles { current, previous } in &cluster.logs() {
-            if fs::metadata(current).is_ok_and(|log| log.len() > MAX_LOG_BYTES) {
-                let _disk_is_full = tokio::fs::copy(current, previous).await;
-                let _removed = File::options().write(true).truncate(true).open(current);
+        for logs in &cluster.logs() {
+            if fs::metadata(&logs.current).is_ok_and(|log| log.len() > MAX_LOG_BYTES) {
+                rotate(logs).await;
             }
         }
         tokio::time::sleep(CHECK_PERIOD).await;
+    }
+}
+
+async fn rotate(logs: &LogFiles) {
+    // The log is truncated even without a copy, since that frees space on a full disk.
+    if let Err(error) = tokio::fs::copy(&logs.current, &logs.previous).await {
+        tracing::debug!(%error, log = %logs.current.display(), "failed to copy a log, so its lines are lost");
+    }
+    if let Err(error) = File::options().write(true).truncate(true).open(&logs.current) {
+        tracing::debug!(%error, log = %logs.current.display(), "failed to truncate a log");
     }
 }

@@ -21,6 +21,8 @@ use crate::config::ResolvedCidrs;
 use crate::named::plan::GATEWAY;
 use crate::named::{ClusterSpec, Endpoint, HostPorts, NamedCluster, Protocol, registry};
 
+/// The port number with which the kernel chooses a free port.
+const ANY_PORT: u16 = 0;
 /// The gateway's port to which outbound traffic is redirected.
 const OUTBOUND_PORT: u16 = 1;
 /// The amount added to a port that is taken or only for root, so that 80 becomes 8080.
@@ -73,7 +75,7 @@ impl Ports {
 
         // If any port will do, that of the last start is preferred, which the kubeconfigs have.
         let api_ports = match cluster.record.api_port {
-            Some(last_port) if spec.api_port() == 0 => vec![last_port, 0],
+            Some(last_port) if spec.api_port() == ANY_PORT => vec![last_port, ANY_PORT],
             _ => vec![spec.api_port()],
         };
         let api = Forward::tcp(Endpoint::API_SERVER, Target::ApiServer);
@@ -136,25 +138,25 @@ impl AddressChoice {
         }
     }
 
+    /// Derives one port from each pair of bytes in a hash of the directory and the forward's name.
     fn uncommon_ports(&self, name: &str) -> Vec<u16> {
         let hash = digest(&SHA256, &[self.dir.as_os_str().as_encoded_bytes(), name.as_bytes()].concat());
         let count = UNCOMMON_PORTS.end() - UNCOMMON_PORTS.start() + 1;
 
-        let numbers = hash.as_ref().as_chunks().0.iter().map(|bytes| u16::from_be_bytes(*bytes));
+        let (pairs, _remainder) = hash.as_ref().as_chunks::<2>();
+        let numbers = pairs.iter().map(|pair| u16::from_be_bytes(*pair));
         numbers.take(UNCOMMON_PORT_ATTEMPTS).map(|number| UNCOMMON_PORTS.start() + number % count).collect()
     }
 
-    /// Prefers the target's own port. A load balancer gets an IP in the /24 after the cluster's.
+    /// Prefers the target's own port.
     fn standard_ports(&self, target: &Target) -> (Ipv4Addr, Vec<u16>) {
         let own_ip = loopback_address(&self.dir);
-        let [a, b, c, _] = own_ip.octets();
-
         let (ip, port) = match *target {
             Target::Service(SocketAddr::V4(service)) => {
-                (Ipv4Addr::new(a, b, c | 1, service.ip().octets()[3]), service.port())
+                (load_balancer_address(own_ip, *service.ip()), service.port())
             }
             Target::AnyNode(port) => (own_ip, port),
-            _ => (own_ip, 0),
+            _ => (own_ip, ANY_PORT),
         };
         (ip, vec![port, port.saturating_add(PORT_OFFSET)])
     }
@@ -168,7 +170,7 @@ impl Forward {
     /// Listens on a chosen address, or else on a free port.
     fn open_with_fallback(&self, nodes: &Arc<Nodes>, addresses: &AddressChoice) -> Result<OpenPort, Failure> {
         let (ip, mut ports) = addresses.candidates(self);
-        ports.push(0);
+        ports.push(ANY_PORT);
         self.open(nodes, ip.into(), &ports)
     }
 
@@ -219,9 +221,21 @@ fn open_gateway_port(nodes: &Arc<Nodes>, protocol: Protocol, port: u16, target: 
     Ok(())
 }
 
-/// Derives `127.A.B.1` from the directory, so that it stays the same. `A` is not 0, and `B` is even.
+/// Derives the cluster's address in 127.0.0.0/8 from its directory, so that it stays the same.
 fn loopback_address(dir: &Path) -> Ipv4Addr {
     let hash = digest(&SHA256, dir.as_os_str().as_encoded_bytes());
-    let [a, b] = hash.as_ref().first_chunk().copied().unwrap_or_default();
-    Ipv4Addr::new(127, a % 254 + 1, b & !1, 1)
+    let [high, low] = hash.as_ref().first_chunk().copied().unwrap_or_default();
+
+    // The range 1..=254 keeps the address out of 127.0.0.0/16, which has the host's usual ones.
+    let second_octet = high % 254 + 1;
+    // An even octet leaves the next /24 to the cluster's load balancers.
+    let third_octet = low & !1;
+    Ipv4Addr::new(127, second_octet, third_octet, 1)
+}
+
+/// Returns a load balancer's address on the host. It keeps its last octet, in the /24 after the cluster's.
+fn load_balancer_address(cluster: Ipv4Addr, load_balancer: Ipv4Addr) -> Ipv4Addr {
+    let [first, second, third, _] = cluster.octets();
+    let [.., last] = load_balancer.octets();
+    Ipv4Addr::new(first, second, third | 1, last)
 }

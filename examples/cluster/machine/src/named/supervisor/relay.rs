@@ -83,7 +83,10 @@ impl Relay {
             tokio::select! {
                 accepted = listener.accept(), if connections.len() < MAX_FLOWS => match accepted {
                     Ok((client, _)) => _ = connections.spawn(self.clone().relay_tcp(client)),
-                    Err(_) => sleep(RETRY_DELAY).await,
+                    Err(error) => {
+                        tracing::debug!(%error, "failed to accept a connection to relay, retrying");
+                        sleep(RETRY_DELAY).await;
+                    }
                 },
                 Some(_) = connections.join_next() => {}
             }
@@ -117,9 +120,13 @@ impl Relay {
         let budget = Arc::new(Semaphore::new(MAX_QUEUED_BYTES));
 
         loop {
-            let Ok((datagram, client)) = receive(&socket).await else {
-                sleep(RETRY_DELAY).await;
-                continue;
+            let (datagram, client) = match receive(&socket).await {
+                Ok(received) => received,
+                Err(error) => {
+                    tracing::debug!(%error, "failed to receive a datagram to relay, retrying");
+                    sleep(RETRY_DELAY).await;
+                    continue;
+                }
             };
 
             // A client whose flow has ended gets a new one.
@@ -129,9 +136,10 @@ impl Relay {
                 queues.retain(|_, queue| !queue.is_closed());
             }
 
+            // A datagram over any of the limits is dropped. Waiting for one flow would hold up all the others.
             let Some(datagram) = QueuedDatagram::new(datagram, &budget) else { continue };
             if let Some(queue) = queues.get(&client) {
-                let _full = queue.try_send(datagram);
+                let _ = queue.try_send(datagram);
             } else if flows.len() < MAX_FLOWS {
                 let (queue, queued) = mpsc::channel(MAX_QUEUED_DATAGRAMS);
                 // A DNS query is a flow of its own.
@@ -174,6 +182,7 @@ impl Relay {
 
         let server = route.connect_udp(*route.addresses.first().ok_or(ErrorKind::HostUnreachable)?)?;
         server.send(&first.payload).await?;
+        // The datagram would otherwise count against the listener's budget for as long as the flow lasts.
         drop(first);
 
         loop {

@@ -18,7 +18,7 @@ use crate::components::identity::cluster::ClusterIdentity;
 use crate::components::identity::{ClusterCheck, ClusterMismatch};
 use crate::config::JoinRequest;
 use crate::state::history::{ClusterBinding, DataDirState};
-use crate::state::joined::JoinRecord;
+use crate::state::joined::{InputStatus, JoinRecord};
 use crate::state::role::MachineRole;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -29,18 +29,21 @@ pub(super) async fn observe(
     joined: JoinRecord,
     request: &JoinRequest,
 ) -> Result<DiscoveredJoinData, Failure> {
-    let has_used = joined.has_used(request);
+    // With `force`, input counts even if it is unchanged.
+    let input = if request.force { InputStatus::New } else { joined.input_status(request) };
     let mut rejoin = Rejoin { facts, joined, request, cluster: None };
-    if has_used == Some(true) && !request.force && rejoin.has_certificate_of_ca() {
+
+    // A worker with a certificate from another CA needs the token again, to request a new one.
+    if input == InputStatus::Used && rejoin.has_certificate_of_ca() {
         tracing::debug!("ignoring the address, token and CA hash, which this machine has used before");
         return Ok(rejoin.finish());
     }
 
     let record = rejoin.joined.clone();
-    rejoin.apply_input().await?;
+    rejoin.apply_input(input).await?;
 
-    // An earlier release kept no record of its input, so this may be unchanged too.
-    if has_used != Some(false) && !request.force && !rejoin.is_known_cluster() {
+    // Input that may be left over from the first join must not keep the machine from starting.
+    if input != InputStatus::New && !rejoin.is_known_cluster() {
         tracing::warn!(
             "the address, token and CA hash do not lead to this machine's cluster, and are ignored"
         );
@@ -61,7 +64,7 @@ struct Rejoin<'a> {
 }
 
 impl Rejoin<'_> {
-    async fn apply_input(&mut self) -> Result<(), Failure> {
+    async fn apply_input(&mut self, input: InputStatus) -> Result<(), Failure> {
         // A control plane node tracks a CA rotation in its own PKI directory, which a worker does not have.
         let own_cas = std::fs::read_to_string(self.facts.dir.join("pki/ca.crt")).unwrap_or_default();
         let trusted = format!("{}\n{own_cas}", self.joined.ca);
@@ -70,8 +73,7 @@ impl Rejoin<'_> {
 
         // Only a worker needs the token again, since a control plane node signs its own certificates.
         let is_current = self.request.ca_hash.as_ref() == hashes.first() && self.has_certificate_of_ca();
-        let is_new = self.joined.has_used(self.request) == Some(false) || self.request.force;
-        if self.facts.role == MachineRole::Worker && (is_new || !is_current) {
+        if self.facts.role == MachineRole::Worker && (input == InputStatus::New || !is_current) {
             let discovered = run_discovery(self.facts, Some(&self.joined), self.request).await;
             if let Some(discovered) = discovered {
                 return self.follow(discovered);

@@ -73,6 +73,10 @@ impl Rollout {
         self.stopped(format!("node {} has withdrawn it", self.origin))
     }
 
+    /// Whether the rollout was stopped by [`withdrawn`](Self::withdrawn).
+    ///
+    /// Only the cause's text tells. Two releases exchange this record, and the earlier one could not read another
+    /// [`Phase`], so that text is a part of the stored format.
     pub(crate) fn is_withdrawn(&self) -> bool {
         self.phase == self.withdrawn().phase
     }

@@ -51,39 +51,54 @@ impl VolumeGuard for VolumeDirs {
 impl VolumeDirs {
     fn observe(&self, recorded: &Path, own: Option<&Path>) -> VolumeFacts {
         let dir = recorded.parent().unwrap_or(recorded);
-        let history = DataDirRecord::read(&self.data_dir).unwrap_or_default().history;
+        let record = DataDirRecord::read(&self.data_dir).unwrap_or_default();
+        // The PersistentVolume may name the directory through a symbolic link.
         let was_own =
-            |dir: &Path| history.contains(dir) || data_dir_of(dir).is_some_and(|it| history.contains(it));
+            has_owned(&record, dir) || dir.canonicalize().is_ok_and(|real| has_owned(&record, &real));
 
         VolumeFacts {
             recorded: self.classify(recorded, dir),
             has_own_entry: own.is_some(),
-            was_own: was_own(dir) || dir.canonicalize().is_ok_and(|real| was_own(&real)),
+            was_own,
             is_in_own_copy: other_owner(dir, &self.data_dir).is_some_and(|other| self.is_original_of(&other)),
-            origin: history.origin,
+            origin: record.history.origin,
         }
     }
 
+    /// Whether the data directory `other` is a copy of this one, and so has this one's path in its history.
     fn is_original_of(&self, other: &Path) -> bool {
         let history = DataDirRecord::read(other).unwrap_or_default().history;
         self.data_dir.canonicalize().is_ok_and(|own| history.contains(&own))
     }
 
+    /// Classifies the path in a PersistentVolume, which is in `dir`.
     fn classify(&self, recorded: &Path, dir: &Path) -> RecordedPath {
-        let is_own_dir = self.all().any(|own| is_same_file(own, dir));
-
         match recorded.try_exists() {
-            Ok(true) if is_own_dir => RecordedPath::Own,
+            Ok(true) if self.is_own_dir(dir) => RecordedPath::Own,
             Ok(true) if other_owner(dir, &self.data_dir).is_some() => RecordedPath::OfOtherDataDir,
             Ok(true) => RecordedPath::Unowned,
-            // The mount point of a missing disk is empty too, but lacks the marker.
-            Ok(false) if is_own_dir && (is_marked(dir) || !external(&self.data_dir).contains(dir)) => {
-                RecordedPath::Vacated
-            }
-            Ok(false) if data_dir_of(dir).is_some() && !external(&self.data_dir).contains(dir) => {
-                RecordedPath::Vacated
-            }
+            Ok(false) if self.is_vacated(dir) => RecordedPath::Vacated,
             Ok(false) | Err(_) => RecordedPath::Unavailable,
         }
     }
+
+    /// Whether a volume that is missing from `dir` has left it, and is not on a disk that is yet to be mounted.
+    fn is_vacated(&self, dir: &Path) -> bool {
+        if external(&self.data_dir).contains(dir) {
+            // The mount point of a missing disk is empty too, but lacks the marker.
+            return self.is_own_dir(dir) && is_marked(dir);
+        }
+
+        // The default directory of a data directory moves with it.
+        self.is_own_dir(dir) || data_dir_of(dir).is_some()
+    }
+
+    fn is_own_dir(&self, dir: &Path) -> bool {
+        self.all().any(|own| is_same_file(own, dir))
+    }
+}
+
+/// Whether the machine has had a directory of volumes, either by itself or as a part of its data directory.
+fn has_owned(record: &DataDirRecord, dir: &Path) -> bool {
+    record.history.contains(dir) || data_dir_of(dir).is_some_and(|data_dir| record.history.contains(data_dir))
 }

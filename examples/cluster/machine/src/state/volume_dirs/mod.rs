@@ -70,11 +70,13 @@ fn describe_sharing(dir: &Path, data_dir: &Path) -> Option<String> {
     Some(format!("{} holds the volumes of {}, not of {}", dir.display(), owner.display(), data_dir.display()))
 }
 
+/// The directories in which a machine creates and finds its volumes.
 #[derive(Clone, Debug)]
 pub(crate) struct VolumeDirs {
     data_dir: PathBuf,
     /// The directory for new volumes.
     pub(crate) current: PathBuf,
+    /// The other directories that may have volumes: the default one, and those of earlier starts.
     former: BTreeSet<PathBuf>,
 }
 
@@ -126,6 +128,7 @@ impl VolumeDirs {
             record.conflicts.clear();
         });
         match saved {
+            // The record has all the directories already, so a full disk need not prevent the start.
             Err(error) if is_disk_full(&error) && own == recorded => {}
             saved => saved?,
         }
@@ -139,10 +142,12 @@ impl VolumeDirs {
         Ok(())
     }
 
+    /// Checks a current directory other than the default, and creates it unless it is among the `recorded` ones.
     fn prepare_external(&self, recorded: &BTreeSet<PathBuf>) -> Result<(), Failure> {
         let dir = &self.current;
         let flag = format!("--local-storage-path {}", dir.display());
 
+        // A machine that has shared the directory under an earlier release goes on using it.
         if let Some(sharing) = describe_sharing(dir, &self.data_dir)
             && !(recorded.contains(dir) && is_upgraded_in_place(&self.data_dir))
         {
@@ -160,6 +165,7 @@ impl VolumeDirs {
 
         let failed = |error| about(&flag, &error);
         DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(failed)?;
+        // A directory that existed may not be writable.
         tempfile::tempfile_in(dir).map_err(failed)?;
         local_storage::check(&dir.canonicalize()?, &self.data_dir.canonicalize()?)
             .with_kind(ErrorKind::InvalidConfig)
@@ -177,7 +183,16 @@ fn is_former_default(dir: &Path, data_dir: &Path) -> bool {
     let history = DataDirRecord::read(data_dir).unwrap_or_default().history;
 
     let is_former = history.contains(former) || previous_path(data_dir).as_deref() == Some(former);
-    is_former && (is_data_dir(former) || (!dir.exists() && !external(data_dir).contains(dir)))
+    if !is_former {
+        return false;
+    }
+
+    // After a copy, the original is still there.
+    if is_data_dir(former) {
+        return true;
+    }
+    // After a move, the path is gone. A recorded one may instead be on a disk that is not mounted.
+    !dir.exists() && !external(data_dir).contains(dir)
 }
 
 /// Whether the machine goes on using another's directory, as it did with an earlier release. It does until one of

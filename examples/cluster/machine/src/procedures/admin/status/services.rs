@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::{PersistentVolume, Service};
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
-use kube::api::{ApiResource, DynamicObject, ListParams};
+use kube::api::{DynamicObject, ListParams};
 use kube::{Client, ResourceExt};
 use kube_cluster_compose::ingress::Config;
 use kube_cluster_compose::{Failure, objects};
 use kube_ctrl::internal::foreign_address_manager;
-use serde_json::json;
 
 use super::{NodeCondition, kubelets};
 use crate::components::health::{Condition, Reason};
@@ -25,11 +24,33 @@ const PAGE_SIZE: u32 = 100;
 /// The objects that users expect a machine to serve.
 #[derive(Default)]
 pub(super) struct ServedObjects {
-    ingresses: Vec<DynamicObject>,
+    ingresses: Vec<IngressSummary>,
     classes: Vec<DynamicObject>,
     volumes: Vec<DynamicObject>,
     /// Describes each Service that another load balancer serves.
     foreign_services: Vec<String>,
+}
+
+/// An Ingress without its rules, which may be large.
+struct IngressSummary {
+    namespace: Option<String>,
+    name: String,
+    /// The class in the spec, or else the one in the legacy annotation.
+    class: Option<String>,
+    has_tls: bool,
+}
+
+impl IngressSummary {
+    fn of(ingress: &DynamicObject) -> Self {
+        let spec = &ingress.data["spec"];
+        let annotated = ingress.annotations().get(CLASS_ANNOTATION).map(String::as_str);
+        Self {
+            namespace: ingress.namespace(),
+            name: ingress.name_any(),
+            class: spec["ingressClassName"].as_str().or(annotated).map(str::to_owned),
+            has_tls: spec["tls"][0].is_object(),
+        }
+    }
 }
 
 /// A port of the built-in ingress proxy.
@@ -51,7 +72,7 @@ impl ServedObjects {
 
         let ingresses = objects::all::<Ingress>(client);
         let ingresses =
-            list(ingresses, ListParams::default(), |ingress| Some(without_rules(&ingress))).await?;
+            list(ingresses, ListParams::default(), |ingress| Some(IngressSummary::of(&ingress))).await?;
         let classes = list(objects::all::<IngressClass>(client), ListParams::default(), Some).await?;
         let volumes = list(objects::all::<PersistentVolume>(client), ListParams::default(), Some).await?;
         Ok(Self { ingresses, classes, volumes, foreign_services })
@@ -101,10 +122,10 @@ impl ServedObjects {
             }
 
             let mut own = self.ingresses.iter().filter(|ingress| self.is_own(ingress, settings));
-            if let Some(ingress) = own.find(|ingress| !port.is_tls || has_tls(ingress))
-                && let Some(namespace) = ingress.namespace()
+            if let Some(ingress) = own.find(|ingress| !port.is_tls || ingress.has_tls)
+                && let Some(namespace) = &ingress.namespace
             {
-                let name = format!("{namespace}/{}", ingress.name_any());
+                let name = format!("{namespace}/{}", ingress.name);
                 unserved
                     .push(format!("no machine serves port {}, which the Ingress {name} needs", port.number));
             }
@@ -114,11 +135,11 @@ impl ServedObjects {
 
     /// Whether the built-in controller is responsible for an Ingress. This looks for the classes of other
     /// controllers, because the built-in ones do not exist until a control plane node has had a listener.
-    fn is_own(&self, ingress: &DynamicObject, settings: &ResolvedSettings) -> bool {
+    fn is_own(&self, ingress: &IngressSummary, settings: &ResolvedSettings) -> bool {
         let controller = Config::default().controller;
         let mut foreign = self.classes.iter().filter(|class| class.data["spec"]["controller"] != controller);
 
-        let Some(name) = ingress.data["spec"]["ingressClassName"].as_str() else {
+        let Some(name) = ingress.class.as_deref() else {
             return foreign.next().is_none();
         };
         let is_built_in = name == BUILT_IN_CLASS || settings.ingress_class.iter().any(|own| own == name);
@@ -176,22 +197,6 @@ async fn list<T>(
     }
 }
 
-/// Reduces an Ingress to its name, its class, and whether it has TLS.
-fn without_rules(ingress: &DynamicObject) -> DynamicObject {
-    let spec = &ingress.data["spec"];
-    let annotated = ingress.annotations().get(CLASS_ANNOTATION).map(String::as_str);
-    let class = spec["ingressClassName"].as_str().or(annotated);
-    let tls = if has_tls(ingress) { json!([{}]) } else { json!([]) };
-
-    let mut reduced = DynamicObject::new(&ingress.name_any(), &ApiResource::erase::<Ingress>(&()));
-    reduced.metadata.namespace = ingress.namespace();
-    reduced.data(json!({"spec": {"ingressClassName": class, "tls": tls}}))
-}
-
-fn has_tls(ingress: &DynamicObject) -> bool {
-    ingress.data["spec"]["tls"][0].is_object()
-}
-
 /// Describes the conflict if another controller has set the address of a Service that the built-in one serves.
 fn other_load_balancer(service: &DynamicObject) -> Option<String> {
     // A Service with a class has asked for another load balancer.
@@ -214,7 +219,7 @@ fn has_listener(node: &DynamicObject, taken: Reason, known: &[NodeCondition]) ->
 
 #[cfg(test)]
 mod tests {
-    use serde_json::Value;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -244,7 +249,7 @@ mod tests {
             (json!({"ingressClassName": "nginx"}), Some(Reason::HttpPortTaken), false),
         ] {
             let objects = ServedObjects {
-                ingresses: vec![without_rules(&object("web", json!({"spec": spec})))],
+                ingresses: vec![IngressSummary::of(&object("web", json!({"spec": spec})))],
                 ..Default::default()
             };
             assert_eq!(reasons(&objects, taken) == ["IngressUnserved"], is_error, "{spec} {taken:?}");

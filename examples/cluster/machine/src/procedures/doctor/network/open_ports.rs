@@ -25,6 +25,7 @@ struct Rule {
 pub(super) fn commands(firewall: &str, target: &PreflightCheckContext, sources: &Sources) -> Option<String> {
     let mut rules = internal_rules(target, sources);
     rules.extend(ingress_rules(target, sources));
+    // A setting of 0 stands for no fixed port, so there is none to open.
     rules.retain(|rule| *rule.ports.start() != 0);
 
     let commands: Vec<_> = match firewall {
@@ -74,6 +75,8 @@ fn internal_rules(target: &PreflightCheckContext, sources: &Sources) -> Vec<Rule
     rules
 }
 
+/// Returns the networks that may reach etcd. An etcd member must reach its peers, so it admits all nodes if the
+/// caller has not named the control plane. A machine with an external store serves no etcd.
 fn etcd_sources<'a>(machine: &MachineConfig, sources: &'a Sources) -> &'a [IpNet] {
     match ControlPlaneMembership::read_etcd_member(&machine.data_dir) {
         Ok(Some(_)) if sources.control_plane.is_empty() => &sources.nodes,
