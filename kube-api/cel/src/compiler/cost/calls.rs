@@ -1,4 +1,7 @@
 //! The estimated costs of functions and operators, and the sizes of their results.
+//!
+//! The estimates decide whether a CRD is accepted, so they equal those of cel-go and of Kubernetes' CEL libraries.
+//! Where upstream's unsigned arithmetic can overflow, it wraps here too.
 
 use super::size::{EntrySizes, Path, Size, Step};
 use super::{Estimate, LIST_COST};
@@ -10,7 +13,13 @@ use crate::type_system::type_names;
 use crate::type_system::types::{CelTypeKind as Kind, Type};
 use crate::values::value::Value;
 
+/// The cost of an authorization check. It allows two of them within an expression's limit of 1,000,000.
 const AUTHORIZATION_COST: u64 = 350_000;
+/// The costs of comparing a CIDR with an address and with another CIDR, without parsing the argument.
+const CONTAINS_IP_COST: u64 = 4;
+const CONTAINS_CIDR_COST: u64 = 7;
+/// The cost of one comparison while sorting.
+const COMPARISON_COST: f64 = 2.0;
 /// The assumed sizes of a named format, and of its regular expression.
 const FORMAT_SIZE: u64 = 64;
 const FORMAT_REGEX_SIZE: u64 = 128;
@@ -37,7 +46,8 @@ pub(super) fn estimate<'t>(
 /// Returns the estimate of sorting a list by the keys that are the last argument of these overloads.
 pub(super) fn sorting<'t>(count: Size, overloads: &[&Signature]) -> Estimate<'t> {
     let mut keys = overloads.iter().filter_map(|signature| signature.args.last()?.parameters().first());
-    let factor = if keys.any(is_text_or_bytes) { 2.0 + TRAVERSAL } else { 2.0 };
+    let factor = if keys.any(is_text_or_bytes) { COMPARISON_COST + TRAVERSAL } else { COMPARISON_COST };
+    // At worst, each element is compared with every other.
     new_list(count.max.saturating_mul(count.max), factor)
 }
 
@@ -85,11 +95,18 @@ impl<'t> Call<'_, 't> {
             ),
             (".join", _) => sized(traversal(self.joined_size()), Size::at_most(self.joined_size())),
             (".find" | ".findAll", _) => sized(regex(first.max, second.max), Size::at_most(first.max)),
-            (".slice", _) => new_list(self.count(2, first.max).wrapping_sub(self.count(1, 0)), 1.0),
-            ("lists.range", _) => new_list(self.count(0, u64::MAX), 1.0),
+            (".slice", _) => {
+                let start = self.literal_count(1).unwrap_or(0);
+                let end = self.literal_count(2).unwrap_or(first.max);
+                new_list(end.wrapping_sub(start), 1.0)
+            }
+            ("lists.range", _) => new_list(self.literal_count(0).unwrap_or(u64::MAX), 1.0),
             (".reverse", _) => new_list(first.max, 1.0),
             (".flatten", _) if self.args.len() == 1 => new_list(first.max, 1.0),
-            (".flatten", _) => new_list(first.max, to_float(self.count(1, u64::MAX))),
+            (".flatten", _) => {
+                let depth = self.literal_count(1).unwrap_or(u64::MAX);
+                new_list(first.max, to_float(depth))
+            }
             (".distinct", _) => sorting(first, &[]),
             (".sort", _) => sorting(first, &[signature]),
             _ => Estimate::costing(self.cost(name, signature)),
@@ -113,8 +130,8 @@ impl<'t> Call<'_, 't> {
             ".matches" => regex(first, second),
             ".contains" => traversal(first).saturating_mul(traversal(second)),
             ".startsWith" | ".endsWith" => traversal(second),
-            ".containsIP" => parsing.saturating_add(4),
-            ".containsCIDR" => parsing.saturating_add(7),
+            ".containsIP" => parsing.saturating_add(CONTAINS_IP_COST),
+            ".containsCIDR" => parsing.saturating_add(CONTAINS_CIDR_COST),
             ".validate" => scale(traversal(second), to_float(FORMAT_REGEX_SIZE / 4)),
             "sets.contains" | "sets.intersects" => scale(first.saturating_mul(second), 1.0).saturating_add(1),
             "sets.equivalent" => scale(first.saturating_mul(second), 2.0).saturating_add(1),
@@ -158,8 +175,9 @@ impl<'t> Call<'_, 't> {
         Some(value)
     }
 
-    fn count(&self, index: usize, default: u64) -> u64 {
-        self.literal(index).map_or(default, |value| u64::try_from(value).unwrap_or(0))
+    /// Returns the argument at `index` if it is an integer literal. A negative one counts as zero.
+    fn literal_count(&self, index: usize) -> Option<u64> {
+        self.literal(index).map(|value| u64::try_from(value).unwrap_or(0))
     }
 
     /// Returns the type and the maximum size of the receiver's elements, if it is known to be a list.
@@ -195,6 +213,7 @@ fn sized<'t>(cost: u64, size: Size) -> Estimate<'t> {
     Estimate { size: Some(size), ..Estimate::costing(cost) }
 }
 
+/// Returns the estimate of building a list of `count` elements, at a cost of `factor` for each.
 fn new_list<'t>(count: u64, factor: f64) -> Estimate<'t> {
     Estimate {
         size: Some(Size::exactly(count)),
