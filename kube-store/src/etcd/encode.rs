@@ -108,11 +108,10 @@ fn delete_request(delete: &DeleteRequest) -> pb::DeleteRangeRequest {
 }
 
 pub(super) fn txn_request(request: TxnRequest) -> pb::TxnRequest {
-    let ops = |ops: Vec<Op>| ops.into_iter().map(op).collect();
     pb::TxnRequest {
         compare: request.compares.into_iter().map(compare).collect(),
-        success: ops(request.success),
-        failure: ops(request.failure),
+        success: request.success.into_iter().map(op).collect(),
+        failure: request.failure.into_iter().map(op).collect(),
     }
 }
 
@@ -215,8 +214,7 @@ pub(super) fn error(status: &Status, requested: Revision, lease: i64) -> Error {
 
 /// Describes a gRPC status and its causes. Its own `Display` includes a debug dump of them.
 pub(super) fn describe_status(status: &Status) -> String {
-    let message =
-        Some(status.message()).filter(|text| !text.is_empty()).unwrap_or(status.code().description());
+    let message = if status.message().is_empty() { status.code().description() } else { status.message() };
     match std::error::Error::source(status).map(kube_shared_base::error_chain) {
         Some(causes) if causes.contains(message) => causes,
         Some(causes) => format!("{message}: {causes}"),
@@ -226,20 +224,29 @@ pub(super) fn describe_status(status: &Status) -> String {
 
 /// Parses the `(SIZE vs. LIMIT)` with which gRPC rejects a message, before etcd can apply its own, lower limit.
 fn message_sizes(message: &str) -> Option<(usize, usize)> {
-    let (found, limit) = message.rsplit_once('(')?.1.strip_suffix(')')?.split_once(" vs. ")?;
-    found.parse().ok().zip(limit.parse().ok())
+    let (_, sizes) = message.rsplit_once('(')?;
+    let (found, limit) = sizes.strip_suffix(')')?.split_once(" vs. ")?;
+    Some((found.parse().ok()?, limit.parse().ok()?))
 }
 
+/// Converts an `InvalidArgument` status. Only etcd's message tells the causes apart.
 fn invalid_argument_error(status: &Status) -> Error {
-    let message_has = |text: &str| status.message().contains(text);
-    match () {
-        () if message_has("key not found") => Precondition::KeyNotFound.into(),
-        () if message_has("key is not provided") => InvalidRequest::EmptyKey.into(),
-        () if message_has("duplicate key") => InvalidRequest::DuplicateKey(bytes::Bytes::new()).into(),
-        () if message_has("too many operations") => InvalidRequest::TooManyOps { found: 0, limit: 0 }.into(),
-        () if message_has("too large") => InvalidRequest::TooLarge { found: 0, limit: 0 }.into(),
-        () if message_has("value is provided") => InvalidRequest::ValueProvided.into(),
-        () if message_has("lease is provided") => InvalidRequest::LeaseProvided.into(),
-        () => Error::Unavailable { reason: describe_status(status) },
+    let message = status.message();
+    if message.contains("key not found") {
+        Precondition::KeyNotFound.into()
+    } else if message.contains("key is not provided") {
+        InvalidRequest::EmptyKey.into()
+    } else if message.contains("duplicate key") {
+        InvalidRequest::DuplicateKey(bytes::Bytes::new()).into()
+    } else if message.contains("too many operations") {
+        InvalidRequest::TooManyOps { found: 0, limit: 0 }.into()
+    } else if message.contains("too large") {
+        InvalidRequest::TooLarge { found: 0, limit: 0 }.into()
+    } else if message.contains("value is provided") {
+        InvalidRequest::ValueProvided.into()
+    } else if message.contains("lease is provided") {
+        InvalidRequest::LeaseProvided.into()
+    } else {
+        Error::Unavailable { reason: describe_status(status) }
     }
 }

@@ -32,6 +32,8 @@ use pb::watch_client::WatchClient;
 /// The maximum size of a response message, which is unlimited.
 const MAX_MESSAGE_BYTES: usize = usize::MAX;
 const STATUS_PATH: &str = "/etcdserverpb.Maintenance/Status";
+/// The time to wait for etcd to report its compaction revision.
+const COMPACT_REVISION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A store backed by an etcd v3 cluster. Limits, retention and durability are the cluster's, so something has to
 /// compact it, as an API server does. Each watch has its own stream on a shared connection; only the
@@ -108,49 +110,53 @@ impl EtcdStore {
     /// Finds the compaction revision with a watch from revision 1, the only request for which etcd reports it.
     async fn fetch_compact_revision(&self) -> Result<Revision> {
         let request = WatchRequest::key(&b"\0"[..]).from_revision(1);
-        let (_requests, mut responses, _) = self.open_watch(&request, &self.router.channel()).await?;
-        match tokio::time::timeout(Duration::from_secs(5), responses.message()).await {
+        let mut watch = self.open_watch(&request, &self.router.channel()).await?;
+        match tokio::time::timeout(COMPACT_REVISION_TIMEOUT, watch.responses.message()).await {
             Ok(Ok(Some(response))) if response.compact_revision > 0 => Ok(response.compact_revision),
+            // The revision is only a detail of an error that the caller gets anyway, so it may stay unknown.
             _ => Ok(0),
         }
     }
 
     /// Opens a stream with one watch, and waits for the server's `created` response.
     async fn open_watch(&self, request: &WatchRequest, member: &MemberChannel) -> Result<OpenedWatch> {
-        let lost = |status: Status| self.handle_member_error(&status, member);
         let (sender, receiver) = mpsc::unbounded_channel();
         sender.send(encode::watch_request(request)).map_err(|_| Error::closed())?;
         let mut client = WatchClient::new(member.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
         let mut requests = Request::new(UnboundedReceiverStream::new(receiver));
         // Require a leader, because a partitioned member would silently deliver no events.
         requests.metadata_mut().insert("hasleader", AsciiMetadataValue::from_static("true"));
-        let mut responses = client.watch(requests).await.map_err(lost)?.into_inner();
-        let created = responses.message().await.map_err(lost)?.ok_or_else(Error::closed)?;
+
+        let member_error = |status: Status| self.handle_member_error(&status, member);
+        let mut responses = client.watch(requests).await.map_err(member_error)?.into_inner();
+        let created = responses.message().await.map_err(member_error)?.ok_or_else(Error::closed)?;
         if created.canceled {
             return Err(cancelled(&created));
         }
-        Ok((sender, responses, created.header.unwrap_or_default()))
+        Ok(OpenedWatch { requests: sender, responses, header: created.header.unwrap_or_default() })
     }
 
-    /// Returns whether the member's progress notifications are reliable, and its member ID. Concurrent
-    /// watches share one Status request.
-    async fn probe_progress_support(&self, member: &MemberChannel) -> Result<(bool, u64)> {
-        let send_status =
-            || member.clone().unary(STATUS_PATH, encode_grpc_message(&pb::StatusRequest {})).boxed().shared();
+    /// Returns the member's ID if its progress notifications are reliable. Concurrent watches share one Status
+    /// request.
+    async fn probe_progress_support(&self, member: &MemberChannel) -> Result<Option<u64>> {
         let pending = {
             let mut last = self.pending_status.lock();
-            let pending = last.as_ref().and_then(WeakShared::upgrade).unwrap_or_else(send_status);
+            let pending = last.as_ref().and_then(WeakShared::upgrade).unwrap_or_else(|| {
+                member.clone().unary(STATUS_PATH, encode_grpc_message(&pb::StatusRequest {})).boxed().shared()
+            });
             *last = pending.downgrade();
             pending
         };
+
         match pending.await {
-            Ok(status) => {
-                Ok((has_reliable_progress(&status.version), status.header.unwrap_or_default().member_id))
+            Ok(status) if has_reliable_progress(&status.version) => {
+                Ok(Some(status.header.unwrap_or_default().member_id))
             }
+            Ok(_) => Ok(None),
             Err(status) if should_fail_over(&status) => Err(self.handle_member_error(&status, member)),
             // Treat progress notifications as unreliable if the server does not implement Status, or denies
             // it to this client.
-            Err(_) => Ok((false, 0)),
+            Err(_) => Ok(None),
         }
     }
 
@@ -163,9 +169,13 @@ impl EtcdStore {
     }
 }
 
-/// An opened watch stream: its request sender, its responses, and the header of the `created` response.
-type OpenedWatch =
-    (mpsc::UnboundedSender<pb::WatchRequest>, Streaming<pb::WatchResponse>, pb::ResponseHeader);
+/// A watch stream whose watch the server has confirmed.
+struct OpenedWatch {
+    responses: Streaming<pb::WatchResponse>,
+    requests: mpsc::UnboundedSender<pb::WatchRequest>,
+    /// The header of the `created` response.
+    header: pb::ResponseHeader,
+}
 
 fn unavailable(status: Status) -> Error {
     Error::Unavailable { reason: encode::describe_status(&status) }
@@ -315,21 +325,26 @@ impl Store for EtcdStore {
                 Err(error) => return Err(error),
             }
         }
+
         let member = self.router.channel();
-        let (is_reliable, probed_member_id) = self.probe_progress_support(&member).await?;
-        let filter = std::mem::take(&mut request.filter);
-        if is_reliable {
-            request.filter = filter;
+        let reliable_member_id = self.probe_progress_support(&member).await?;
+        // The verifier has to see every change of the watched keys, so in that case events are filtered here
+        // instead of in etcd.
+        let filter = request.filter;
+        if reliable_member_id.is_none() {
+            request.filter = EventFilter::default();
         }
-        let (requests, responses, header) = self.open_watch(&request, &member).await?;
+        let OpenedWatch { requests, responses, header } = self.open_watch(&request, &member).await?;
+
         // Trust progress notifications only from the member that answered the Status request, because the
         // connection may have switched members since.
-        let (verifier, progress) = if is_reliable && header.member_id == probed_member_id {
+        let (verifier, progress) = if reliable_member_id == Some(header.member_id) {
             (None, WatchProgress::new(progress_requester(requests.clone())))
         } else {
             let (verifier, progress) = ProgressVerifier::new(self.clone(), request.range);
             (Some(verifier), progress)
         };
+
         let start = request.start_revision.filter(|start| *start > 0);
         let seen = start.map_or(header.revision, |start| start - 1);
         let state = EtcdWatch {
@@ -406,24 +421,32 @@ impl Maintenance for EtcdStore {
     }
 }
 
+/// Returns the first lease that a put of the transaction uses, or 0. etcd's error for a missing lease does not
+/// name it.
 fn first_lease(request: &TxnRequest) -> i64 {
-    let lease = |op: &crate::Op| match op {
-        crate::Op::Put(put) => Some(put.lease).filter(|lease| *lease != 0),
-        _ => None,
-    };
-    request.success.iter().chain(&request.failure).find_map(lease).unwrap_or(0)
+    for op in request.success.iter().chain(&request.failure) {
+        if let crate::Op::Put(put) = op
+            && put.lease != 0
+        {
+            return put.lease;
+        }
+    }
+    0
 }
 
 fn from_seconds(seconds: i64) -> Duration {
     Duration::from_secs(u64::try_from(seconds).unwrap_or(0))
 }
 
+/// Sends a lease request. The outer error is a failed call. The inner one is a missing lease, where etcd reports
+/// that through the TTL of a successful response.
 async fn lease_call(channel: MemberChannel, request: LeaseRequest) -> Result<Result<LeaseResponse>, Status> {
     let mut client = LeaseClient::new(channel);
     let missing = |id| Err(Precondition::LeaseNotFound(id).into());
     Ok(match request {
         LeaseRequest::Grant { id, ttl } => {
-            let seconds = ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0);
+            // etcd counts whole seconds. Round up, so that the lease does not expire early.
+            let seconds = if ttl.subsec_nanos() > 0 { ttl.as_secs() + 1 } else { ttl.as_secs() };
             let ttl = i64::try_from(seconds).unwrap_or(i64::MAX);
             let granted = client.lease_grant(pb::LeaseGrantRequest { ttl, id }).await?.into_inner();
             Ok(LeaseResponse::Granted { id: granted.id, ttl: from_seconds(granted.ttl) })

@@ -55,6 +55,8 @@ impl MemberChannel {
     async fn exchange(self, head: Request<()>, message: Bytes) -> Result<Vec<Bytes>, Status> {
         let (head, mut body) = self.send(head, message).await?.into_parts();
         let mut data = Vec::new();
+
+        // A response without a message has its status in the headers, so they stand in for the trailers.
         let mut trailers = head.headers;
         while !trailers.contains_key(&GRPC_STATUS)
             && let Some(frame) = body.frame().await
@@ -64,12 +66,13 @@ impl MemberChannel {
                 Err(frame) => trailers = frame.into_trailers().unwrap_or_default(),
             }
         }
+
         if trailers.get(&GRPC_STATUS).is_some_and(|code| code == "0") {
             return Ok(data);
         }
-        let other =
-            || Status::unavailable(format!("unexpected non-gRPC response with HTTP status {}", head.status));
-        Err(Status::from_header_map(&trailers).unwrap_or_else(other))
+        Err(Status::from_header_map(&trailers).unwrap_or_else(|| {
+            Status::unavailable(format!("unexpected non-gRPC response with HTTP status {}", head.status))
+        }))
     }
 
     async fn send(self, head: Request<()>, message: Bytes) -> Result<Response<Body>, Status> {

@@ -17,7 +17,9 @@ const YIELD_THRESHOLD: usize = 4;
 
 /// Counts the in-flight unary requests of one connection. Clones share the count.
 #[derive(Debug, Clone, Default)]
-pub(super) struct RequestCoalescer(Arc<AtomicUsize>);
+pub(super) struct RequestCoalescer {
+    in_flight: Arc<AtomicUsize>,
+}
 
 /// Counts one request as in flight until dropped.
 #[derive(Debug)]
@@ -25,21 +27,23 @@ pub(super) struct InFlightRequestGuard(RequestCoalescer);
 
 impl RequestCoalescer {
     pub(super) fn track_request(&self) -> InFlightRequestGuard {
-        self.0.fetch_add(1, Ordering::Relaxed);
+        self.in_flight.fetch_add(1, Ordering::Relaxed);
         InFlightRequestGuard(self.clone())
     }
 
     /// Drives `connection`. Under load, it yields once after each wake-up, so that more requests can be queued.
     pub(super) async fn drive<T>(self, connection: impl Future<Output = T>) -> T {
-        let coalescer = YIELD_THRESHOLD * Handle::current().metrics().num_workers();
+        let threshold = YIELD_THRESHOLD * Handle::current().metrics().num_workers();
         let mut has_yielded = false;
         let mut connection = pin!(connection);
+
         std::future::poll_fn(|context| {
-            has_yielded = !has_yielded && self.0.load(Ordering::Relaxed) >= coalescer;
-            if has_yielded {
+            if !has_yielded && self.in_flight.load(Ordering::Relaxed) >= threshold {
+                has_yielded = true;
                 context.waker().wake_by_ref();
                 return Poll::Pending;
             }
+            has_yielded = false;
             connection.as_mut().poll(context)
         })
         .await
@@ -48,7 +52,7 @@ impl RequestCoalescer {
 
 impl Drop for InFlightRequestGuard {
     fn drop(&mut self) {
-        self.0.0.fetch_sub(1, Ordering::Relaxed);
+        self.0.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

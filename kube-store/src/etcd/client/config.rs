@@ -44,10 +44,12 @@ impl EtcdConfig {
 
     /// Builds the TLS client configuration, or returns `None` if no endpoint uses TLS.
     pub(super) fn tls(&self) -> Result<Option<Arc<ClientConfig>>> {
-        let uses_tls = |url: &String| url.starts_with("https:") || url.starts_with("unixs:");
-        if !self.endpoints.iter().any(uses_tls) {
+        let uses_tls =
+            self.endpoints.iter().any(|url| url.starts_with("https:") || url.starts_with("unixs:"));
+        if !uses_tls {
             return Ok(None);
         }
+
         let verifier = match &self.ca_pem {
             None => Verifier::with_system_roots([]),
             Some(pem) => Verifier::try_new(parse_certificates(pem)?).map_err(tls_config_error)?,

@@ -19,9 +19,13 @@ use tonic::codegen::http::Request;
 use super::coalescer::RequestCoalescer;
 use super::dialer::Dialer;
 
-/// The keepalive ping interval and timeout, used while requests are in flight. etcd disconnects clients that
-/// ping more often than every 5 s, or without an active stream.
-const KEEPALIVE: [Duration; 2] = [Duration::from_secs(30), Duration::from_secs(10)];
+/// The interval between keepalive pings while requests are in flight. etcd disconnects clients that ping more
+/// often than every 5 s, or without an active stream.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
+/// The time after which an unanswered ping closes the connection.
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The stream limit until the server's SETTINGS frame arrives.
+const INITIAL_MAX_STREAMS: usize = 100;
 /// The flow control window of each stream, in bytes. An unread watch does not block other streams.
 const STREAM_WINDOW: u32 = 2 * 1024 * 1024;
 const CONNECTION_WINDOW: u32 = 1 << 30;
@@ -90,22 +94,31 @@ impl ReconnectingConnection {
     /// `ended`, whose connection has closed.
     fn attempt(&self, ended: Option<&ConnectAttempt>) -> ConnectAttempt {
         let mut last = self.attempt.lock();
-        last.take_if(|last| last.peek().is_some_and(Result::is_err) || ended.is_some_and(|e| e.ptr_eq(last)));
-        last.get_or_insert_with(|| connect(self.dialer.clone(), self.coalescer.clone()).boxed().shared())
-            .clone()
+        if let Some(attempt) = last.as_ref() {
+            let has_failed = attempt.peek().is_some_and(Result::is_err);
+            let has_ended = ended.is_some_and(|ended| ended.ptr_eq(attempt));
+            if !has_failed && !has_ended {
+                return attempt.clone();
+            }
+        }
+
+        let attempt = connect(self.dialer.clone(), self.coalescer.clone()).boxed().shared();
+        *last = Some(attempt.clone());
+        attempt
     }
 }
 
+/// Dials an endpoint, and spawns the tasks that drive the connection and keep it alive.
 async fn connect(dialer: Dialer, coalescer: RequestCoalescer) -> Result<EstablishedConnection, Status> {
     let stream = dialer.connect().await.map_err(|error| Status::unavailable(error.to_string()))?;
     let mut settings = Builder::new();
     settings
         .initial_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
+        .initial_max_send_streams(INITIAL_MAX_STREAMS)
         .enable_push(false);
-    // The stream limit until the server's SETTINGS frame arrives.
-    settings.initial_max_send_streams(100);
     let (sender, mut connection) = settings.handshake(stream).await.map_err(h2_error_to_status)?;
+
     let in_flight = InFlightToken::default();
     let pings = connection.ping_pong();
     let connection = tokio::spawn(coalescer.drive(connection).map(drop));
@@ -127,11 +140,16 @@ async fn keepalive(mut pings: PingPong, in_flight: InFlightToken) {
     /// The reference count of the `InFlightToken` while no request is in flight: one for the connection and
     /// one for the keepalive task.
     const IDLE_REF_COUNT: usize = 2;
+
     loop {
-        tokio::time::sleep(KEEPALIVE[0]).await;
-        if Arc::strong_count(&in_flight) > IDLE_REF_COUNT
-            && !matches!(tokio::time::timeout(KEEPALIVE[1], pings.ping(Ping::opaque())).await, Ok(Ok(_)))
-        {
+        tokio::time::sleep(KEEPALIVE_INTERVAL).await;
+        if Arc::strong_count(&in_flight) <= IDLE_REF_COUNT {
+            continue;
+        }
+
+        let pong = tokio::time::timeout(KEEPALIVE_TIMEOUT, pings.ping(Ping::opaque())).await;
+        if !matches!(pong, Ok(Ok(_))) {
+            tracing::debug!("etcd did not answer a keepalive ping, closing the connection");
             return;
         }
     }

@@ -29,17 +29,25 @@ pub(super) struct Dialer {
 impl Dialer {
     pub(super) fn new(config: &EtcdConfig) -> Result<Self> {
         let tls = config.tls()?;
-        let target = |url: &String| {
-            Ok((url.clone(), DialTarget::new(url, tls.clone())?.with_dialer(config.dialer.clone())))
+        let mut targets = Vec::with_capacity(config.endpoints.len());
+        for url in &config.endpoints {
+            let target = DialTarget::new(url, tls.clone())?.with_dialer(config.dialer.clone());
+            targets.push((url.clone(), target));
+        }
+
+        let Some((url, first)) = targets.first() else {
+            return Err(Error::Unavailable { reason: "no etcd endpoints configured".to_owned() });
         };
-        let targets: Arc<[_]> = config.endpoints.iter().map(target).collect::<Result<_>>()?;
-        let unavailable = |reason| Error::Unavailable { reason };
-        let (url, first) =
-            targets.first().ok_or_else(|| unavailable("no etcd endpoints configured".to_owned()))?;
         let scheme = if url.starts_with("https") || url.starts_with("unixs") { "https" } else { "http" };
-        let origin = Uri::try_from(format!("{scheme}://{}", first.authority()));
-        let origin = origin.map_err(|error| unavailable(format!("{url}: {error}")))?;
-        Ok(Self { targets, origin, next: Arc::default(), connect_timeout: config.connect_timeout })
+        let origin = Uri::try_from(format!("{scheme}://{}", first.authority()))
+            .map_err(|error| Error::Unavailable { reason: format!("{url}: {error}") })?;
+
+        Ok(Self {
+            targets: targets.into(),
+            origin,
+            next: Arc::default(),
+            connect_timeout: config.connect_timeout,
+        })
     }
 
     /// Returns the number of endpoints.
@@ -59,6 +67,7 @@ impl Dialer {
         Uri::from_parts(parts).map_err(|error| Status::internal(error.to_string()))
     }
 
+    /// Tries each endpoint once, and prefers the one that accepts from then on. The error lists all failures.
     pub(super) async fn connect(self) -> io::Result<Box<dyn AsyncByteStream>> {
         let first = self.next.load(Ordering::Relaxed);
         let count = self.targets.len();

@@ -57,6 +57,7 @@ impl MemberRouter {
         let (Self::Members(current), MemberChannel::Managed(failed)) = (self, member) else { return };
         let mut current = current.lock();
         if Arc::ptr_eq(&current, failed) && failed.dialer.endpoint_count() > 1 {
+            tracing::debug!("the etcd member is unavailable, failing over to the next endpoint");
             failed.dialer.rotate();
             *current = Arc::new(ReconnectingConnection::new(failed.dialer.clone()));
         }

@@ -16,17 +16,20 @@ use crate::{
 };
 
 /// The initial and maximum backoff between checks while events are still outstanding.
-const BACKOFF_RANGE: [Duration; 2] = [Duration::from_millis(5), Duration::from_secs(1)];
+const INITIAL_BACKOFF: Duration = Duration::from_millis(5);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Whether this etcd version sends reliable progress notifications.
 pub(in crate::etcd) fn has_reliable_progress(version: &str) -> bool {
-    let mut parts = version.split(['.', '-', '+']).map(|part| part.parse::<u32>().ok());
-    let mut next = || parts.next().flatten();
-    match (next(), next(), next()) {
-        (Some(3), Some(4), Some(patch)) => patch >= 31,
-        (Some(3), Some(5), Some(patch)) => patch >= 13,
-        (Some(major), Some(minor), Some(_)) => (major, minor) > (3, 5),
-        _ => false,
+    let mut numbers = version.split(['.', '-', '+']).map(str::parse::<u32>);
+    let Some(Ok(major)) = numbers.next() else { return false };
+    let Some(Ok(minor)) = numbers.next() else { return false };
+    let Some(Ok(patch)) = numbers.next() else { return false };
+
+    match (major, minor) {
+        (3, 4) => patch >= 31,
+        (3, 5) => patch >= 13,
+        release => release > (3, 5),
     }
 }
 
@@ -34,7 +37,9 @@ pub(in crate::etcd) fn has_reliable_progress(version: &str) -> bool {
 pub(in crate::etcd) struct ProgressVerifier<S> {
     store: S,
     range: KeyRange,
+    /// The number of progress requests so far.
     requested: watch::Receiver<u64>,
+    /// The value of `requested` that the last notification answered.
     answered: u64,
 }
 
@@ -50,21 +55,23 @@ impl<S: Store> ProgressVerifier<S> {
     /// Waits for a progress request, and then until no events are outstanding after `seen`, the last
     /// delivered revision. Cancel-safe, so it can be restarted when an event arrives first.
     pub(in crate::etcd) async fn next_progress(&mut self, seen: Revision) -> Result<Revision> {
-        let [mut backoff, max_backoff] = BACKOFF_RANGE;
+        let mut backoff = INITIAL_BACKOFF;
         loop {
             let requested = *self.requested.borrow_and_update();
             if requested == self.answered {
                 if self.requested.changed().await.is_err() {
+                    // The handle is gone, so there will be no more requests. The watch itself goes on.
                     future::pending::<()>().await;
                 }
                 continue;
             }
+
             if let Some(revision) = self.revision_if_unchanged(seen).await? {
                 self.answered = requested;
                 return Ok(revision);
             }
             tokio::time::sleep(backoff).await;
-            backoff = (backoff * 2).min(max_backoff);
+            backoff = (backoff * 2).min(MAX_BACKOFF);
         }
     }
 
@@ -72,21 +79,25 @@ impl<S: Store> ProgressVerifier<S> {
     async fn revision_if_unchanged(&self, seen: Revision) -> Result<Option<Revision>> {
         // An empty etcd is at revision 1.
         let seen = seen.max(1);
-        let keys = || RangeRequest::new(self.range.clone());
-        let changed = RangeRequest { min_mod_revision: seen + 1, ..keys().with_limit(1).keys_only() };
-        let before = keys().count_only().at_revision(seen);
+
+        // A put shows as a key with a newer revision, and a deletion as a different number of keys.
+        let keys = RangeRequest::new(self.range.clone());
+        let changed = RangeRequest { min_mod_revision: seen + 1, ..keys.clone().with_limit(1).keys_only() };
+        let before = keys.count_only().at_revision(seen);
         let result = self.store.txn(TxnRequest::of([changed.into(), before.into()])).await;
         let TxnResponse { revision, results, .. } = match result {
             // A watch that starts at a future revision has no progress to report yet.
             Err(Error::FutureRevision { .. }) => return Ok(None),
             result => result?,
         };
-        match results.as_slice() {
-            [OpResult::Range(now), OpResult::Range(before)] => {
-                Ok((now.kvs.is_empty() && now.count == before.count).then_some(revision))
-            }
-            _ => Err(Error::corrupt("store response does not match the requested operation")),
+
+        let [OpResult::Range(now), OpResult::Range(before)] = results.as_slice() else {
+            return Err(Error::corrupt("store response does not match the requested operation"));
+        };
+        if !now.kvs.is_empty() || now.count != before.count {
+            return Ok(None);
         }
+        Ok(Some(revision))
     }
 }
 

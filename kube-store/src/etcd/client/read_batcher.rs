@@ -49,7 +49,8 @@ impl ReadBatcher {
         request: pb::RangeRequest,
     ) -> RangeResult {
         let (sender, response) = oneshot::channel();
-        if self.enqueue((request, sender)) {
+        let has_permit = self.enqueue((request, sender));
+        if has_permit {
             self.send_next_batch(router);
         }
         response.await.unwrap_or_else(|_| Err(closed()))
@@ -59,9 +60,11 @@ impl ReadBatcher {
     fn enqueue(&self, read: QueuedRead) -> bool {
         let mut queue = self.0.lock();
         queue.reads.push(read);
-        let is_free = queue.in_flight < MAX_IN_FLIGHT;
-        queue.in_flight += usize::from(is_free);
-        is_free
+        if queue.in_flight >= MAX_IN_FLIGHT {
+            return false;
+        }
+        queue.in_flight += 1;
+        true
     }
 
     /// Uses a permit for the next batch. That runs in a task of its own, since a caller that stops polling would keep
@@ -136,12 +139,15 @@ async fn read_in_txn(
     router: &MemberRouter,
     reads: &[pb::RangeRequest],
 ) -> Result<Vec<pb::RangeResponse>, Status> {
-    let read = |request: &pb::RangeRequest| pb::RequestOp {
-        request: Some(pb::request_op::Request::RequestRange(request.clone())),
-    };
-    let request = pb::TxnRequest { success: reads.iter().map(read).collect(), ..pb::TxnRequest::default() };
+    let success = reads
+        .iter()
+        .map(|read| pb::RequestOp { request: Some(pb::request_op::Request::RequestRange(read.clone())) })
+        .collect();
+    let request = pb::TxnRequest { success, ..pb::TxnRequest::default() };
     let pb::TxnResponse { header, responses, .. } =
         router.read(TXN_PATH, encode_grpc_message(&request)).await?;
+
+    // A nested response has no complete header of its own, so each gets the transaction's.
     let found = responses.into_iter().filter_map(|response| match response.response {
         Some(pb::response_op::Response::ResponseRange(range)) => Some(pb::RangeResponse { header, ..range }),
         _ => None,

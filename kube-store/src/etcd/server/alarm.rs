@@ -29,7 +29,21 @@ pub(super) struct AlarmStore {
 #[derive(Debug, Default)]
 struct CachedAlarms {
     version: u64,
+    /// The member ID and the type of each alarm.
     all: BTreeSet<(u64, i32)>,
+}
+
+impl CachedAlarms {
+    fn is_active(&self, kind: AlarmType) -> bool {
+        self.all.iter().any(|(_, alarm)| *alarm == kind as i32)
+    }
+}
+
+/// Whether a request adds data to the store, which a `NOSPACE` alarm may forbid.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum SpaceUsage {
+    Grows,
+    DoesNotGrow,
 }
 
 impl AlarmStore {
@@ -40,39 +54,44 @@ impl AlarmStore {
     /// Lists the active alarms of type `kind`, or all of them for `AlarmType::None`.
     pub(super) async fn list(&self, kind: AlarmType) -> Result<Vec<AlarmMember>, Status> {
         self.load().await?;
-        let raised = self.active.read();
-        let all = raised
-            .iter()
-            .flat_map(|raised| &raised.all)
-            .map(|(member_id, alarm)| AlarmMember { member_id: *member_id, alarm: *alarm });
+        let active = self.active.read();
+        let Some(alarms) = active.as_ref() else { return Ok(Vec::new()) };
+
+        let all = alarms.all.iter().map(|&(member_id, alarm)| AlarmMember { member_id, alarm });
         Ok(all.filter(|member| kind == AlarmType::None || member.alarm() == kind).collect())
     }
 
     /// Activates an alarm. Idempotent.
     pub(super) async fn activate(&self, member: AlarmMember) -> Result<(), Status> {
         self.load().await?;
-        self.set(&member, true).await
+        self.persist(&member, Some(Bytes::new())).await;
+        self.active.write().get_or_insert_default().all.insert((member.member_id, member.alarm));
+        Ok(())
     }
 
     /// Deactivates an alarm and returns whether it was active.
     pub(super) async fn deactivate(&self, member: AlarmMember) -> Result<bool, Status> {
         let was_active = self.list(AlarmType::None).await?.contains(&member);
         if was_active {
-            self.set(&member, false).await?;
+            self.persist(&member, None).await;
+            self.active.write().get_or_insert_default().all.remove(&(member.member_id, member.alarm));
         }
         Ok(was_active)
     }
 
-    /// Rejects a request that an active alarm blocks. `puts` says whether the request needs space.
-    pub(super) async fn check(&self, puts: bool) -> Result<(), Status> {
+    /// Rejects a request that an active alarm blocks.
+    pub(super) async fn check(&self, usage: SpaceUsage) -> Result<(), Status> {
         self.load().await?;
-        let raised = self.active.read();
-        let is_active =
-            |kind: AlarmType| raised.iter().flat_map(|r| &r.all).any(|(_, alarm)| *alarm == kind as i32);
-        if is_active(AlarmType::Corrupt) {
+        let active = self.active.read();
+        let Some(alarms) = active.as_ref() else { return Ok(()) };
+
+        if alarms.is_active(AlarmType::Corrupt) {
             return Err(Status::data_loss("etcdserver: corrupt cluster"));
         }
-        if puts && self.blocks_puts && is_active(AlarmType::Nospace) { Err(no_space()) } else { Ok(()) }
+        if usage == SpaceUsage::Grows && self.blocks_puts && alarms.is_active(AlarmType::Nospace) {
+            return Err(no_space());
+        }
+        Ok(())
     }
 
     /// Activates this member's `NOSPACE` alarm.
@@ -85,31 +104,28 @@ impl AlarmStore {
         }
     }
 
-    async fn set(&self, member: &AlarmMember, raised: bool) -> Result<(), Status> {
+    /// Writes an alarm's record, or deletes it if `value` is `None`. The record's name holds the whole alarm.
+    async fn persist(&self, member: &AlarmMember, value: Option<Bytes>) {
         let name: Bytes = [ALARM_PREFIX, &member.encode_to_vec()].concat().into();
+        let written = match records::writable(&*self.store) {
+            Ok(metadata) => metadata.write_records(vec![(name, value)]).await,
+            Err(error) => Err(error),
+        };
+
         // A full store must still raise `NOSPACE`, so an alarm that cannot be persisted stays active in
         // memory until the server exits.
-        let changes = vec![(name, raised.then(Bytes::new))];
-        let persist = async { records::writable(&*self.store)?.write_records(changes).await };
-        if let Err(error) = persist.await {
-            tracing::warn!(%error, "failed to persist alarm");
+        if let Err(error) = written {
+            tracing::warn!(%error, "failed to persist alarm, so the change is kept in memory only");
         }
-        let mut all = self.active.write();
-        let all = &mut all.get_or_insert_default().all;
-        let alarm = (member.member_id, member.alarm);
-        if raised {
-            all.insert(alarm)
-        } else {
-            all.remove(&alarm)
-        };
-        Ok(())
     }
 
+    /// Reloads the alarms if the store's metadata records have changed.
     async fn load(&self) -> Result<(), Status> {
         let version = records::version(&*self.store);
-        if self.active.read().as_ref().is_some_and(|raised| raised.version == version) {
+        if self.active.read().as_ref().is_some_and(|alarms| alarms.version == version) {
             return Ok(());
         }
+
         let records = records::read(&*self.store).await.map_err(convert::status)?;
         let members =
             records.keys().filter_map(|name| AlarmMember::decode(name.strip_prefix(ALARM_PREFIX)?).ok());

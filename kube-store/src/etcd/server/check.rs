@@ -34,8 +34,14 @@ pub(super) fn txn(request: &pb::TxnRequest, max_ops: usize) -> ValidationResult 
     let remaining_ops = max_ops
         .checked_sub(ops)
         .ok_or_else(|| Status::invalid_argument("etcdserver: too many operations in txn request"))?;
-    request.compare.iter().try_for_each(|compare| key(&compare.key))?;
-    request.success.iter().chain(&request.failure).try_for_each(|item| op(item, remaining_ops))
+
+    for compare in &request.compare {
+        key(&compare.key)?;
+    }
+    for operation in request.success.iter().chain(&request.failure) {
+        op(operation, remaining_ops)?;
+    }
+    Ok(())
 }
 
 fn op(op: &pb::RequestOp, remaining_ops: usize) -> ValidationResult {

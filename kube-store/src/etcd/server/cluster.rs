@@ -17,16 +17,17 @@ fn sorted_urls(urls: &[String]) -> Result<Vec<String>, Status> {
 }
 
 fn check_urls(urls: &[String]) -> Result<(), Status> {
-    let is_url = |url: &String| {
-        let rest = url.split_once("://").filter(|(scheme, _)| SCHEMES.contains(scheme));
-        rest.and_then(|(_, rest)| rest.rsplit_once(':')).is_some_and(|(host, port)| {
-            !host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok()
-        })
-    };
-    if !urls.is_empty() && urls.iter().all(is_url) {
-        return Ok(());
+    if urls.is_empty() || !urls.iter().all(|url| is_peer_url(url)) {
+        return Err(Status::invalid_argument("etcdserver: given member URLs are invalid"));
     }
-    Err(Status::invalid_argument("etcdserver: given member URLs are invalid"))
+    Ok(())
+}
+
+/// Whether `url` has the form `scheme://host:port`, with an allowed scheme.
+fn is_peer_url(url: &str) -> bool {
+    let Some((scheme, address)) = url.split_once("://") else { return false };
+    let Some((host, port)) = address.rsplit_once(':') else { return false };
+    SCHEMES.contains(&scheme) && !host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok()
 }
 
 impl EtcdServer {
@@ -75,9 +76,10 @@ impl pb::cluster_server::Cluster for EtcdServer {
         request: Request<pb::MemberListRequest>,
     ) -> RpcResult<pb::MemberListResponse> {
         self.caller(&request).await?.require_user()?;
-        let members = match request.into_inner().linearizable {
-            true => self.group.members_linearizable().await.map_err(super::convert::status)?,
-            false => self.group.members(),
+        let members = if request.into_inner().linearizable {
+            self.group.members_linearizable().await.map_err(super::convert::status)?
+        } else {
+            self.group.members()
         };
         Ok(Response::new(pb::MemberListResponse { header: self.member_header(), members }))
     }

@@ -126,11 +126,10 @@ pub(super) fn delete_response(
 }
 
 pub(super) fn txn_request(request: pb::TxnRequest) -> TxnRequest {
-    let ops = |ops: Vec<pb::RequestOp>| ops.into_iter().filter_map(op).collect();
     TxnRequest {
         compares: request.compare.into_iter().map(compare).collect(),
-        success: ops(request.success),
-        failure: ops(request.failure),
+        success: request.success.into_iter().filter_map(op).collect(),
+        failure: request.failure.into_iter().filter_map(op).collect(),
     }
 }
 

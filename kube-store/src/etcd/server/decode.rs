@@ -11,30 +11,43 @@ use crate::etcd::r#gen::etcdserverpb as pb;
 /// Decodes and validates `bytes` as each non-trivial request type. Returns whether they are a Txn, Range or
 /// Put request.
 pub(crate) fn decode_requests(bytes: &[u8]) -> bool {
+    /// The server's default limit of operations in a transaction.
+    const MAX_TXN_OPS: usize = 128;
+
+    // All results are dropped: arbitrary input may well be invalid, and only has to be handled without a panic.
+    let mut is_request = false;
     if let Ok(request) = pb::RangeRequest::decode(bytes) {
-        let _ =
-            (check::range(&request), RequiredAccess::for_range(&request), convert::range_request(request));
+        is_request = true;
+        let _ = check::range(&request);
+        let _ = RequiredAccess::for_range(&request);
+        let _ = convert::range_request(request);
     }
     if let Ok(request) = pb::PutRequest::decode(bytes) {
-        let _ = (check::put(&request), RequiredAccess::for_put(&request), convert::put_request(request));
+        is_request = true;
+        let _ = check::put(&request);
+        let _ = RequiredAccess::for_put(&request);
+        let _ = convert::put_request(request);
     }
     if let Ok(request) = pb::DeleteRangeRequest::decode(bytes) {
-        let _ =
-            (check::delete(&request), RequiredAccess::for_delete(&request), convert::delete_request(request));
+        let _ = check::delete(&request);
+        let _ = RequiredAccess::for_delete(&request);
+        let _ = convert::delete_request(request);
     }
-    let txn = pb::TxnRequest::decode(bytes);
-    let is_txn = txn.is_ok();
-    if let Ok(request) = txn {
-        let _ = (check::txn(&request, 128), RequiredAccess::for_txn(&request), convert::txn_request(request));
+    if let Ok(request) = pb::TxnRequest::decode(bytes) {
+        is_request = true;
+        let _ = check::txn(&request, MAX_TXN_OPS);
+        let _ = RequiredAccess::for_txn(&request);
+        let _ = convert::txn_request(request);
     }
     if let Ok(request) = pb::WatchCreateRequest::decode(bytes) {
         let _ = convert::watch_request(request);
     }
+
     let _ = pb::WatchRequest::decode(bytes);
     let _ = pb::AuthRoleGrantPermissionRequest::decode(bytes);
     let _ = pb::User::decode(bytes);
     let _ = pb::Role::decode(bytes);
-    is_txn || pb::RangeRequest::decode(bytes).is_ok() || pb::PutRequest::decode(bytes).is_ok()
+    is_request
 }
 
 /// Returns whether `bytes` are a valid auth token of the test user.
@@ -76,24 +89,26 @@ pub(crate) fn valid_token() -> Vec<u8> {
 /// Returns a bbolt snapshot with two revisions of one key.
 #[cfg_attr(not(feature = "raft"), expect(dead_code, reason = "the table of decoders needs both features"))]
 pub(crate) fn valid_snapshot() -> Vec<u8> {
-    let write = || {
-        let mut writer = BoltWriter::new(std::io::Cursor::new(Vec::new()))?;
-        let mut bucket = BucketBuilder::default();
-        for revision in 2..4 {
-            let kv = pb::KeyValue {
-                key: "a".into(),
-                value: "value".into(),
-                create_revision: 2,
-                mod_revision: revision,
-                version: revision - 1,
-                lease: 0,
-            };
-            writer.add(&mut bucket, &revision_key(revision, 0), &kv.encode_to_vec())?;
-        }
-        writer.finish_bucket(KEY_BUCKET.as_bytes(), bucket)?;
-        writer.finish_bucket(META_BUCKET.as_bytes(), BucketBuilder::default())?;
-        Ok::<_, std::io::Error>(writer.finish()?.into_inner())
-    };
     // Writing to memory cannot fail.
-    write().unwrap_or_default()
+    write_snapshot().unwrap_or_default()
+}
+
+fn write_snapshot() -> std::io::Result<Vec<u8>> {
+    let mut writer = BoltWriter::new(std::io::Cursor::new(Vec::new()))?;
+    let mut bucket = BucketBuilder::default();
+    for revision in 2..4 {
+        let kv = pb::KeyValue {
+            key: "a".into(),
+            value: "value".into(),
+            create_revision: 2,
+            mod_revision: revision,
+            version: revision - 1,
+            lease: 0,
+        };
+        writer.add(&mut bucket, &revision_key(revision, 0), &kv.encode_to_vec())?;
+    }
+
+    writer.finish_bucket(KEY_BUCKET.as_bytes(), bucket)?;
+    writer.finish_bucket(META_BUCKET.as_bytes(), BucketBuilder::default())?;
+    Ok(writer.finish()?.into_inner())
 }

@@ -92,7 +92,7 @@ pub struct ServerConfig {
     pub clock: fn() -> SystemTime,
 }
 
-#[expect(clippy::disallowed_methods, reason = "the clock that is handed in when nobody hands in another")]
+#[expect(clippy::disallowed_methods, reason = "this is the default of `ServerConfig::clock`")]
 fn system_clock() -> SystemTime {
     SystemTime::now()
 }
@@ -396,6 +396,7 @@ impl EtcdServer {
                 rpc::serve(connection, self, router, shutdown).await;
             }
             Some(Ok(false)) => http1::serve(connection, router, shutdown).await,
+            // The connection failed, or the server shut down, before there was a request to answer.
             Some(Err(_)) | None => {}
         }
     }

@@ -342,18 +342,24 @@ fn from_wire(member: pb::Member) -> MemberInfo {
 #[cfg(feature = "raft")]
 async fn change_membership(store: &RaftStore, change: MemberChange) -> Result<(), Status> {
     store.change_members(vec![change.clone()]).await.map_err(convert::status)?;
-    let is_applied = |members: &[MemberInfo]| match &change {
+
+    // Waiting for the updated member list fails if this member removed itself, but the membership change has
+    // then been applied.
+    let _ = store.wait_for(|status| is_applied(&change, &status.members)).await;
+    Ok(())
+}
+
+/// Whether the member list reflects `change`.
+#[cfg(feature = "raft")]
+fn is_applied(change: &MemberChange, members: &[MemberInfo]) -> bool {
+    match change {
         MemberChange::Add(new) => members.iter().any(|member| member.id == new.id),
         MemberChange::Remove(id) => members.iter().all(|member| member.id != *id),
         MemberChange::Promote(id) => members.iter().any(|member| member.id == *id && !member.learner),
         MemberChange::Update(new) => {
             members.iter().any(|member| member.id == new.id && member.peer_urls == new.peer_urls)
         }
-    };
-    // Waiting for the updated member list fails if this member removed itself, but the membership change has
-    // then been applied.
-    let _ = store.wait_for(|status| is_applied(&status.members)).await;
-    Ok(())
+    }
 }
 
 #[cfg(feature = "raft")]

@@ -13,6 +13,7 @@ use prost::Message;
 
 use super::bolt::write::{BoltWriter, BucketBuilder};
 use super::convert;
+use super::lease::seconds;
 use crate::etcd::r#gen::etcdserverpb as pb;
 use crate::mvcc::StoredKeyVersion;
 use crate::packer::ValueCompressor;
@@ -66,6 +67,16 @@ pub(super) struct MvccHistorySnapshot {
 
 type KeyVersion = (Bytes, StoredKeyVersion);
 
+/// One version of a key, encoded as an entry of etcd's `key` bucket.
+struct KeyBucketEntry<'a> {
+    /// The key in the store.
+    name: &'a Bytes,
+    /// The key in the bucket, which is the version's revision.
+    key: Vec<u8>,
+    /// The encoded `KeyValue` message.
+    value: Vec<u8>,
+}
+
 impl MvccHistorySnapshot {
     /// Reads the keys and the leases for a snapshot at the current revision.
     pub(super) async fn read_with_leases(
@@ -91,6 +102,7 @@ impl MvccHistorySnapshot {
             match Self::read_between(store, status.compacted, last).await {
                 // A store at the limit of its history compacts all the time, so the start of the history is never read.
                 Err(Error::Compacted { .. }) if revision.is_none() && restarts == MAX_RESTARTS => {
+                    tracing::debug!("compactions keep overtaking the read of the history, leaving it out");
                     return Self::read_current(store).await;
                 }
                 Err(Error::Compacted { compacted }) if revision.is_none() || compacted < last => {
@@ -115,7 +127,7 @@ impl MvccHistorySnapshot {
     /// keys exist and what has changed since `start`. That transaction delays writes, so this is not the first choice.
     async fn read_despite_compaction(store: &dyn Store, start: Revision) -> Result<Self> {
         let mut packer = ValueCompressor::default();
-        let mut versions = BTreeMap::from_iter(read_pages(store, None, &mut packer).await?);
+        let mut versions: BTreeMap<_, _> = read_pages(store, None, &mut packer).await?.into_iter().collect();
 
         let changed = RangeRequest { min_mod_revision: start + 1, ..RangeRequest::default() };
         let request = TxnRequest::of([RangeRequest::default().keys_only().into(), changed.into()]);
@@ -126,14 +138,15 @@ impl MvccHistorySnapshot {
         };
 
         versions.extend(changed.kvs.into_iter().map(|kv| pack_version(kv, 0, &mut packer)));
-        let mut base = Vec::from_iter(existing.kvs.iter().filter_map(|kv| versions.remove_entry(&kv.key)));
+        let mut base: Vec<_> = existing.kvs.iter().filter_map(|kv| versions.remove_entry(&kv.key)).collect();
         sort_as_written(&mut base, None);
         Ok(Self { revision, compacted: revision, base, changes: Vec::new() })
     }
 
     /// Reads the leases of the keys that existed at the compaction revision.
     async fn attached_leases(&self, store: &dyn Store) -> Result<Vec<pb::LeaseRecord>> {
-        let mut ids = BTreeSet::from_iter(self.base.iter().map(|(_, version)| version.lease));
+        let mut ids: BTreeSet<_> = self.base.iter().map(|(_, version)| version.lease).collect();
+        // Lease 0 stands for no lease.
         ids.remove(&0);
 
         let mut leases = Vec::with_capacity(ids.len());
@@ -169,16 +182,18 @@ impl MvccHistorySnapshot {
         Ok(Self { revision, compacted, base, changes })
     }
 
-    /// Iterates in order over all versions, as the key and the entry in etcd's `key` bucket.
-    fn entries(&self) -> impl Iterator<Item = (&Bytes, Vec<u8>, Vec<u8>)> {
+    /// Iterates over all versions in the order in which they were written.
+    fn entries(&self) -> impl Iterator<Item = KeyBucketEntry<'_>> {
         self.base.iter().chain(&self.changes).map(|(name, version)| {
             let mut key = revision_key(version.revision, version.sub.into());
-            key.extend((!version.is_live()).then_some(b't'));
-            let message = match version.is_live() {
-                true => convert::key_value(version.kv(name)),
-                false => pb::KeyValue { key: name.clone(), ..Default::default() },
+            let message = if version.is_live() {
+                convert::key_value(version.kv(name))
+            } else {
+                // etcd marks a tombstone with this suffix, and stores only the name of the deleted key.
+                key.push(b't');
+                pb::KeyValue { key: name.clone(), ..Default::default() }
             };
-            (name, key, message.encode_to_vec())
+            KeyBucketEntry { name, key, value: message.encode_to_vec() }
         })
     }
 
@@ -191,10 +206,13 @@ impl MvccHistorySnapshot {
         if unchanged == 0 && changed.values().all(|is_live| !is_live) {
             changed.clear();
         }
+
         let mut hash = crc32c(KEY_BUCKET.as_bytes());
-        for (n, (name, key, value)) in self.entries().enumerate() {
-            if n >= self.base.len() || !changed.contains_key(name) {
-                hash = crc32c_append(crc32c_append(hash, &key), &value);
+        for (index, entry) in self.entries().enumerate() {
+            let is_after_compaction = index >= self.base.len();
+            if is_after_compaction || !changed.contains_key(entry.name) {
+                hash = crc32c_append(hash, &entry.key);
+                hash = crc32c_append(hash, &entry.value);
             }
         }
         hash
@@ -209,10 +227,11 @@ impl MvccHistorySnapshot {
     ) -> io::Result<W> {
         let mut writer = BoltWriter::new(out)?;
         let mut keys = BucketBuilder::default();
-        for (_, key, value) in self.entries() {
-            writer.add(&mut keys, &key, &value)?;
+        for entry in self.entries() {
+            writer.add(&mut keys, &entry.key, &entry.value)?;
         }
         writer.finish_bucket(KEY_BUCKET.as_bytes(), keys)?;
+
         for (name, entries) in self.metadata_buckets(leases, records) {
             let mut bucket = BucketBuilder::default();
             for (key, value) in entries {
@@ -239,10 +258,12 @@ impl MvccHistorySnapshot {
                 buckets.entry(bucket).or_default().insert(key.to_vec(), value.to_vec());
             }
         }
+
+        let lease_bucket = buckets.entry(LEASE_BUCKET.to_owned()).or_default();
         for lease in leases {
-            let entry = (lease.id.to_be_bytes().to_vec(), lease.encode_to_vec());
-            buckets.entry(LEASE_BUCKET.to_owned()).or_default().extend([entry]);
+            lease_bucket.insert(lease.id.to_be_bytes().to_vec(), lease.encode_to_vec());
         }
+
         let meta = buckets.entry(META_BUCKET.to_owned()).or_default();
         meta.insert(b"consistent_index".to_vec(), self.revision.to_be_bytes().to_vec());
         if self.compacted > 0 {
@@ -286,7 +307,11 @@ async fn read_pages(
     loop {
         let RangeResponse { kvs, more, .. } = store.range(request.clone()).await?;
         versions.extend(kvs.into_iter().map(|kv| pack_version(kv, 0, packer)));
-        let next = versions.last().filter(|_| more).and_then(|(last, _)| KeyRange::Key(last.clone()).end());
+        if !more {
+            return Ok(versions);
+        }
+
+        let next = versions.last().and_then(|(last, _)| KeyRange::Key(last.clone()).end());
         let Some(next) = next else { return Ok(versions) };
         request.range = KeyRange::From(next);
         tokio::task::yield_now().await;
@@ -297,7 +322,7 @@ async fn read_pages(
 /// transaction are numbered from 0 in key order.
 fn sort_as_written(versions: &mut [KeyVersion], sub_revisions: Option<&BTreeMap<Bytes, u32>>) {
     versions.sort_by_key(|(_, version)| version.revision);
-    for written in versions.chunk_by_mut(|a, b| a.1.revision == b.1.revision) {
+    for written in versions.chunk_by_mut(|(_, left), (_, right)| left.revision == right.revision) {
         for ((key, version), position) in written.iter_mut().zip(0..) {
             version.sub = sub_revisions.map_or(position, |known| known.get(key).copied().unwrap_or(0));
         }
@@ -319,7 +344,6 @@ async fn leases(store: &dyn Store) -> Result<Vec<pb::LeaseRecord>> {
         if let Ok(LeaseResponse::TimeToLive { granted, remaining, .. }) =
             store.lease(LeaseRequest::TimeToLive { id }).await
         {
-            let seconds = |time: std::time::Duration| i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
             leases.push(pb::LeaseRecord { id, ttl: seconds(granted), remaining_ttl: seconds(remaining) });
         }
     }

@@ -24,6 +24,20 @@ enum HealthCheck {
     NonLearner,
 }
 
+/// The reason why a health check failed. Its text is part of the response body.
+#[derive(Debug, thiserror::Error)]
+enum HealthCheckError {
+    #[error(transparent)]
+    Store(#[from] crate::Error),
+    /// The active alarms could not be read.
+    #[error("{}", .0.message())]
+    ListAlarms(tonic::Status),
+    #[error("ALARM {}", .0.as_str_name())]
+    Alarm(AlarmType),
+    #[error("learner member is not ready")]
+    Learner,
+}
+
 const LIVEZ_CHECKS: [HealthCheck; 1] = [HealthCheck::SerializableRead];
 const READYZ_CHECKS: [HealthCheck; 4] = [
     HealthCheck::DataCorruption,
@@ -78,16 +92,16 @@ pub(super) async fn serve_endpoint(server: &EtcdServer, uri: &http::Uri) -> Http
 
 /// Returns the checks for `/livez` or `/readyz`, or the single check that a subpath names.
 fn checks_for_path(path: &str) -> Option<Vec<HealthCheck>> {
-    let (probe, one) =
-        path.strip_prefix('/')?.split_once('/').map_or((path.get(1..)?, None), |(p, o)| (p, Some(o)));
-    let all = match probe {
+    let mut segments = path.strip_prefix('/')?.splitn(2, '/');
+    let checks = match segments.next()? {
         "livez" => &LIVEZ_CHECKS[..],
         "readyz" => &READYZ_CHECKS,
         _ => return None,
     };
-    let chosen: Vec<_> =
-        all.iter().copied().filter(|check| one.is_none_or(|one| one == check.name())).collect();
-    (!chosen.is_empty()).then_some(chosen)
+
+    let Some(name) = segments.next() else { return Some(checks.to_vec()) };
+    let check = checks.iter().find(|check| check.name() == name)?;
+    Some(vec![*check])
 }
 
 pub(super) fn not_found() -> HttpResponse {
@@ -110,47 +124,58 @@ pub(super) fn json(status: u16, text: String) -> HttpResponse {
 }
 
 /// Checks that the local store responds and has not stopped accepting writes.
-async fn check_local_store(server: &EtcdServer) -> Result<(), String> {
-    match server.store.status().await {
-        Ok(status) => status.failure.map_or(Ok(()), |failure| Err(failure.to_string())),
-        Err(error) => Err(error.to_string()),
-    }
-}
-
-/// Checks that a linearizable read succeeds, which requires a quorum.
-async fn check_linearizable_read(server: &EtcdServer) -> Result<(), String> {
-    check_local_store(server).await?;
-    let any = RangeRequest::key("health").count_only();
-    server.store.range(any).await.map(drop).map_err(|error| error.to_string())
-}
-
-/// Fails if an alarm of this type is active and not excluded.
-async fn check_alarms(server: &EtcdServer, kind: AlarmType, query: &HealthQueryParams) -> Result<(), String> {
-    let active = server.alarms.list(kind).await.map_err(|status| status.message().to_owned())?;
-    let mut names = active.iter().map(|alarm| alarm.alarm().as_str_name());
-    match names.find(|name| query.includes(name)) {
-        Some(name) => Err(format!("ALARM {name}")),
+async fn check_local_store(server: &EtcdServer) -> Result<(), HealthCheckError> {
+    match server.store.status().await?.failure {
+        Some(failure) => Err(failure.into()),
         None => Ok(()),
     }
 }
 
+/// Checks that a linearizable read succeeds, which requires a quorum.
+async fn check_linearizable_read(server: &EtcdServer) -> Result<(), HealthCheckError> {
+    check_local_store(server).await?;
+    server.store.range(RangeRequest::key("health").count_only()).await?;
+    Ok(())
+}
+
+/// Fails if an alarm of this type is active and not excluded.
+async fn check_alarms(
+    server: &EtcdServer,
+    kind: AlarmType,
+    query: &HealthQueryParams,
+) -> Result<(), HealthCheckError> {
+    let active = server.alarms.list(kind).await.map_err(HealthCheckError::ListAlarms)?;
+    for member in active {
+        if query.includes(member.alarm().as_str_name()) {
+            return Err(HealthCheckError::Alarm(member.alarm()));
+        }
+    }
+    Ok(())
+}
+
 /// Serves `/health`. The kubelet probes kubeadm's etcd static pod with `/health?exclude=NOSPACE&serializable=true`.
 async fn health(server: &EtcdServer, query: &HealthQueryParams) -> HttpResponse {
-    let mut result = check_alarms(server, AlarmType::None, query).await;
-    if result.is_ok() {
-        let read = if query.serializable {
-            check_local_store(server).await
-        } else {
-            check_linearizable_read(server).await
-        };
-        result = read.map_err(|reason| format!("RANGE ERROR:{}", reason.escape_default()));
+    if let Err(error) = check_alarms(server, AlarmType::None, query).await {
+        return unhealthy(server, &error.to_string());
     }
-    let count = if result.is_ok() { &server.metrics.healthy } else { &server.metrics.unhealthy };
-    count.add(1);
-    match result {
-        Ok(()) => json(200, "{\"health\":\"true\",\"reason\":\"\"}".into()),
-        Err(reason) => json(503, format!("{{\"health\":\"false\",\"reason\":\"{reason}\"}}")),
+
+    let read = if query.serializable {
+        check_local_store(server).await
+    } else {
+        check_linearizable_read(server).await
+    };
+    if let Err(error) = read {
+        return unhealthy(server, &format!("RANGE ERROR:{}", error.to_string().escape_default()));
     }
+
+    server.metrics.healthy.add(1);
+    json(200, "{\"health\":\"true\",\"reason\":\"\"}".into())
+}
+
+/// Counts a failed `/health` request and builds its response.
+fn unhealthy(server: &EtcdServer, reason: &str) -> HttpResponse {
+    server.metrics.unhealthy.add(1);
+    json(503, format!("{{\"health\":\"false\",\"reason\":\"{reason}\"}}"))
 }
 
 impl HealthCheck {
@@ -163,21 +188,20 @@ impl HealthCheck {
         }
     }
 
-    async fn run(self, server: &EtcdServer) -> Result<(), String> {
+    async fn run(self, server: &EtcdServer) -> Result<(), HealthCheckError> {
         match self {
             Self::DataCorruption => {
                 check_alarms(server, AlarmType::Corrupt, &HealthQueryParams::default()).await
             }
             Self::SerializableRead => check_local_store(server).await,
             Self::LinearizableRead => check_linearizable_read(server).await,
-            Self::NonLearner if server.group.raft_view(0).is_learner => {
-                Err("learner member is not ready".into())
-            }
+            Self::NonLearner if server.group.raft_view(0).is_learner => Err(HealthCheckError::Learner),
             Self::NonLearner => Ok(()),
         }
     }
 }
 
+/// Serves `/livez` or `/readyz`. The body lists the checks if one has failed or the query asks for `verbose`.
 async fn probe(server: &EtcdServer, checks: &[HealthCheck], query: &HealthQueryParams) -> HttpResponse {
     let mut ok = true;
     let mut text = String::new();

@@ -3,6 +3,7 @@
 use tokio::time::Instant;
 use tonic::{Code, Request, Response, Status, async_trait};
 
+use super::alarm::SpaceUsage;
 use super::auth::{RequiredAccess, StreamCredentials};
 use super::etcd_server::{EtcdServer, RpcResult, not_supported_for_learner, response_mismatch};
 use super::metrics::GaugeGuard;
@@ -12,13 +13,15 @@ use crate::{Error, LeaseRequest, Op, OpResult, Precondition, TxnRequest, TxnResp
 
 impl EtcdServer {
     /// Executes a transaction, checking alarms first and raising `NOSPACE` if the quota is exceeded.
-    async fn execute_txn(&self, request: TxnRequest, puts: bool) -> Result<TxnResponse, Status> {
-        self.alarms.check(puts).await?;
+    async fn execute_txn(&self, request: TxnRequest, usage: SpaceUsage) -> Result<TxnResponse, Status> {
+        self.alarms.check(usage).await?;
+
         let start = Instant::now();
         let pending = GaugeGuard::new(&self.metrics.pending);
         let result = self.store.txn(request).await;
         drop(pending);
         self.metrics.record_write(&result, start.elapsed(), self.config.slow);
+
         if let Err(Error::NoSpace { .. }) = result {
             self.alarms.activate_no_space().await?;
         }
@@ -26,13 +29,11 @@ impl EtcdServer {
     }
 
     async fn execute_op(&self, op: Op) -> Result<OpResult, Status> {
-        let puts = matches!(op, Op::Put(_));
-        let mut response = self.execute_txn(TxnRequest::of([op]), puts).await?;
+        let usage = if matches!(op, Op::Put(_)) { SpaceUsage::Grows } else { SpaceUsage::DoesNotGrow };
+        let mut response = self.execute_txn(TxnRequest::of([op]), usage).await?;
         response.results.pop().ok_or_else(|| Status::internal("store returned no result"))
     }
-}
 
-impl EtcdServer {
     /// Adjusts a Put error to match etcd. If both the key and the lease are missing, etcd's Put reports the
     /// lease, whereas a transaction reports the key.
     async fn refine_put_error(&self, lease: i64, rejection: Status) -> Status {
@@ -58,24 +59,29 @@ fn has_put(request: &TxnRequest) -> bool {
 #[async_trait]
 impl pb::kv_server::Kv for EtcdServer {
     async fn range(&self, request: Request<pb::RangeRequest>) -> RpcResult<pb::RangeResponse> {
+        // Here and in the other methods, an invalid request is reported ahead of a failed authentication.
         let caller = self.caller(&request).await;
         let request = request.into_inner();
         check::range(&request)?;
         if !request.serializable && self.group.is_learner() {
             return Err(not_supported_for_learner());
         }
+
         let caller = caller?;
         if !caller.is_auth_disabled() {
             self.auth.require(&caller, RequiredAccess::for_range(&request)).await?;
         }
-        self.alarms.check(false).await?;
+        self.alarms.check(SpaceUsage::DoesNotGrow).await?;
+
         let serializable = request.serializable;
         let request = convert::range_request(request);
-        let response = match serializable {
-            true => self.group.range_serializable(&*self.store, request).await,
-            false => self.store.range(request).await,
+        let response = if serializable {
+            self.group.range_serializable(&*self.store, request).await
+        } else {
+            self.store.range(request).await
         };
         self.metrics.record_read(&response, serializable);
+
         let response = response.map_err(convert::status)?;
         Ok(Response::new(convert::range_response(self.group.header_fields(), response)))
     }
@@ -125,15 +131,17 @@ impl pb::kv_server::Kv for EtcdServer {
         if !caller.is_auth_disabled() {
             self.auth.require(&caller, RequiredAccess::for_txn(&request)).await?;
         }
+
         let request = convert::txn_request(request);
-        let puts = has_put(&request);
-        let result = self.execute_txn(request, puts).await?;
+        let usage = if has_put(&request) { SpaceUsage::Grows } else { SpaceUsage::DoesNotGrow };
+        let result = self.execute_txn(request, usage).await?;
         Ok(Response::new(convert::txn_response(self.group.header_fields(), result)))
     }
 
     async fn compact(&self, request: Request<pb::CompactionRequest>) -> RpcResult<pb::CompactionResponse> {
         self.caller(&request).await?.require_root()?;
-        self.alarms.check(false).await?;
+        self.alarms.check(SpaceUsage::DoesNotGrow).await?;
+
         let start = Instant::now();
         self.store.compact(request.into_inner().revision).await.map_err(convert::status)?;
         self.metrics.record_compaction(start.elapsed(), (self.config.clock)());

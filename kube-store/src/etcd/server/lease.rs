@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::{Stream, StreamExt, stream};
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
+use super::alarm::SpaceUsage;
 use super::auth::{KeyAccess, StreamCredentials};
 use super::convert;
 use super::etcd_server::{EtcdServer, RpcResult, no_leader, response_mismatch};
@@ -49,11 +50,15 @@ fn until_leaderless(
         group.wait_until_leaderless().await;
         Some(Err(no_leader()))
     });
+
+    // `select` ends only when both streams have ended. So `None` marks the end of the responses, and `scan`
+    // stops there.
     let responses = responses.map(Some).chain(stream::iter([None]));
     Box::pin(stream::select(responses, lost).scan((), |(), response| std::future::ready(response)))
 }
 
-fn seconds(time: Duration) -> i64 {
+/// Converts a duration to a TTL in whole seconds.
+pub(super) fn seconds(time: Duration) -> i64 {
     i64::try_from(time.as_secs()).unwrap_or(i64::MAX)
 }
 
@@ -66,7 +71,8 @@ impl pb::lease_server::Lease for EtcdServer {
         request: Request<pb::LeaseGrantRequest>,
     ) -> RpcResult<pb::LeaseGrantResponse> {
         self.caller(&request).await?.require_user()?;
-        self.alarms.check(true).await?;
+        self.alarms.check(SpaceUsage::Grows).await?;
+
         let request = request.into_inner();
         // A TTL below the minimum is raised to it, as in etcd.
         let ttl = Duration::from_secs(u64::try_from(request.ttl).unwrap_or(0).max(MIN_TTL));
@@ -104,27 +110,31 @@ impl pb::lease_server::Lease for EtcdServer {
         &self,
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> RpcResult<Self::LeaseKeepAliveStream> {
-        let guard = StreamCredentials::new(self, &request);
-        let caller = Arc::new(guard.caller().await?);
+        let credentials = StreamCredentials::new(self, &request);
+        let caller = Arc::new(credentials.caller().await?);
         caller.require_user()?;
+
         let server = self.clone();
-        let requires_leader = guard.requires_leader();
+        let requires_leader = credentials.requires_leader();
         let responses = request.into_inner().then(move |request| {
             let server = server.clone();
-            let guard = guard.clone();
+            let credentials = credentials.clone();
             let caller = caller.clone();
             async move {
-                guard.refresh_caller(&caller).await?.require_user()?;
+                // The user may have been deleted since the stream was opened.
+                credentials.refresh_caller(&caller).await?.require_user()?;
                 if requires_leader && !server.group.has_leader() {
                     return Err(no_leader());
                 }
                 server.keep_alive(request?.id).await
             }
         });
+
         let responses = responses.take_until(self.shutdown.clone().cancelled_owned());
-        match requires_leader {
-            true => Ok(Response::new(until_leaderless(self.group.clone(), responses))),
-            false => Ok(Response::new(Box::pin(responses))),
+        if requires_leader {
+            Ok(Response::new(until_leaderless(self.group.clone(), responses)))
+        } else {
+            Ok(Response::new(Box::pin(responses)))
         }
     }
 

@@ -35,20 +35,34 @@ impl EtcdServer {
         MvccHistorySnapshot::read(&*self.store, revision).await.map_err(convert::status)
     }
 
+    /// Validates the revision of a `HashKV` request. Returns `None` if it asks for the current revision.
     async fn check_hash_revision(&self, revision: Revision) -> Result<Option<Revision>, Status> {
         let status = self.store_status().await?;
-        match revision {
-            ..=0 => Ok(None),
-            _ if revision <= status.compacted => {
-                Err(convert::status(Error::Compacted { compacted: status.compacted }))
-            }
-            _ if revision > status.revision => {
-                let current = status.revision;
-                Err(convert::status(Error::FutureRevision { requested: revision, current }))
-            }
-            _ => Ok(Some(revision)),
+        if revision <= 0 {
+            return Ok(None);
         }
+        if revision <= status.compacted {
+            return Err(convert::status(Error::Compacted { compacted: status.compacted }));
+        }
+        if revision > status.revision {
+            let current = status.revision;
+            return Err(convert::status(Error::FutureRevision { requested: revision, current }));
+        }
+        Ok(Some(revision))
     }
+}
+
+/// Formats an alarm for the `errors` of a Status response.
+fn describe_alarm(alarm: &pb::AlarmMember) -> String {
+    let name = alarm.alarm().as_str_name();
+    match alarm.member_id {
+        0 => format!("alarm:{name} "),
+        member_id => format!("memberID:{member_id} alarm:{name} "),
+    }
+}
+
+fn saturating_i64(number: u64) -> i64 {
+    i64::try_from(number).unwrap_or(i64::MAX)
 }
 
 /// Writes a bbolt snapshot to an anonymous temporary file and streams it, followed by its SHA-256.
@@ -59,16 +73,15 @@ fn send_snapshot(
     records: &std::collections::BTreeMap<Bytes, Bytes>,
     sender: &mpsc::Sender<SnapshotChunk>,
 ) -> io::Result<()> {
-    let out = io::BufWriter::with_capacity(1 << 18, tempfile::tempfile()?);
+    const WRITE_BUFFER_BYTES: usize = 256 << 10;
+
+    // The meta pages at the start of the file are written last, so it cannot be sent while it is written.
+    let out = io::BufWriter::with_capacity(WRITE_BUFFER_BYTES, tempfile::tempfile()?);
     let mut file: File = history.write(out, leases, records)?.into_inner().map_err(io::Error::from)?;
     let mut remaining = file.seek(SeekFrom::End(0))?;
     file.seek(SeekFrom::Start(0))?;
+
     let header = header_fields.header(history.revision);
-    let send = |blob: Bytes, remaining_bytes| {
-        let response = pb::SnapshotResponse { header, remaining_bytes, blob, version: VERSION.into() };
-        // Stop if the client has disconnected.
-        sender.blocking_send(Ok(response)).map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))
-    };
     let mut hash = Context::new(&SHA256);
     while remaining > 0 {
         let mut chunk =
@@ -76,9 +89,20 @@ fn send_snapshot(
         file.read_exact(&mut chunk)?;
         hash.update(&chunk);
         remaining -= chunk.len() as u64;
-        send(chunk.into(), remaining)?;
+        send_chunk(sender, header, chunk.into(), remaining)?;
     }
-    send(Bytes::copy_from_slice(hash.finish().as_ref()), 0)
+    send_chunk(sender, header, Bytes::copy_from_slice(hash.finish().as_ref()), 0)
+}
+
+/// Sends one part of a snapshot. Fails if the client has disconnected.
+fn send_chunk(
+    sender: &mpsc::Sender<SnapshotChunk>,
+    header: Option<pb::ResponseHeader>,
+    blob: Bytes,
+    remaining_bytes: u64,
+) -> io::Result<()> {
+    let response = pb::SnapshotResponse { header, remaining_bytes, blob, version: VERSION.into() };
+    sender.blocking_send(Ok(response)).map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))
 }
 
 #[async_trait]
@@ -95,8 +119,10 @@ impl pb::maintenance_server::Maintenance for EtcdServer {
                 self.alarms.activate(member).await?;
                 vec![member]
             }
-            AlarmAction::Deactivate if self.alarms.deactivate(member).await? => vec![member],
-            AlarmAction::Deactivate => Vec::new(),
+            AlarmAction::Deactivate => {
+                let was_active = self.alarms.deactivate(member).await?;
+                if was_active { vec![member] } else { Vec::new() }
+            }
         };
         Ok(Response::new(pb::AlarmResponse { header: self.header().await?, alarms }))
     }
@@ -104,27 +130,30 @@ impl pb::maintenance_server::Maintenance for EtcdServer {
     async fn status(&self, request: Request<pb::StatusRequest>) -> RpcResult<pb::StatusResponse> {
         self.caller(&request).await?.require_user()?;
         let status = self.store_status().await?;
-        let bytes = |n| i64::try_from(n).unwrap_or(i64::MAX);
         let quota = self.quota(&status);
         let view = self.group.raft_view(status.revision);
         let alarms = self.alarms.list(pb::AlarmType::None).await?;
-        let alarms = alarms.iter().map(|alarm| {
-            let member_prefix =
-                if alarm.member_id == 0 { String::new() } else { format!("memberID:{} ", alarm.member_id) };
-            format!("{member_prefix}alarm:{} ", alarm.alarm().as_str_name())
-        });
-        let no_leader = (view.leader == 0).then(|| "etcdserver: no leader".to_owned());
+
+        let mut errors = Vec::new();
+        if let Some(failure) = &status.failure {
+            errors.push(failure.to_string());
+        }
+        if view.leader == 0 {
+            errors.push("etcdserver: no leader".to_owned());
+        }
+        errors.extend(alarms.iter().map(describe_alarm));
+
         Ok(Response::new(pb::StatusResponse {
             header: self.group.header_fields().header(status.revision),
             version: VERSION.into(),
-            db_size: bytes(self.db_size(&status)),
-            db_size_in_use: bytes(quota.used),
-            db_size_quota: bytes(quota.limit),
+            db_size: saturating_i64(self.db_size(&status)),
+            db_size_in_use: saturating_i64(quota.used),
+            db_size_quota: saturating_i64(quota.limit),
             leader: view.leader,
             raft_index: view.committed,
             raft_applied_index: view.applied,
             raft_term: view.term,
-            errors: status.failure.iter().map(ToString::to_string).chain(no_leader).chain(alarms).collect(),
+            errors,
             is_learner: view.is_learner,
             ..Default::default()
         }))
@@ -189,7 +218,7 @@ impl pb::maintenance_server::Maintenance for EtcdServer {
             let sent = send_snapshot(header_fields, &history, &leases, &records, &sender);
             metrics.snapshots.observe_duration(start.elapsed());
             if let Err(error) = sent {
-                tracing::warn!(%error, "failed to send snapshot");
+                tracing::warn!(%error, "failed to send snapshot, ending the call with an error");
                 // Ignore a failed send: the snapshot may have failed because the client disconnected.
                 let _ = sender.blocking_send(Err(Status::unavailable(format!("etcdserver: {error}"))));
             }

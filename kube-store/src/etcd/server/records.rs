@@ -1,4 +1,5 @@
-//! Access to the metadata records of any store. One without [`Metadata`] has no records, and takes none.
+//! Access to the metadata records of any store. A store without [`Metadata`] reads as empty and rejects
+//! writes.
 
 use std::collections::BTreeMap;
 

@@ -23,6 +23,9 @@ const RECORD_BUCKETS: [&str; 4] = ["alarm", "auth", "authRoles", "authUsers"];
 
 /// The number of restored bytes after which a batch is committed to the storage engine.
 const BATCH_BYTES: usize = 4 << 20;
+/// The estimated size of a change in a batch, apart from its key and value.
+const CHANGE_OVERHEAD_BYTES: usize = 64;
+const READ_BUFFER_BYTES: usize = 64 << 10;
 
 /// Whether a snapshot must end with its integrity hash.
 ///
@@ -40,19 +43,22 @@ pub enum SnapshotCheck {
 pub(crate) fn restore(snapshot: &Path, check: SnapshotCheck, engine: &mut dyn Engine) -> Result<Revision> {
     let file = File::open(snapshot).map_err(Error::storage)?;
     let length = checked_length(&file, check)?;
-    let mut empty = true;
-    let found = engine.scan(&[], &mut |_, _| {
-        empty = false;
+
+    // The callback's error only serves to stop the scan at the first entry.
+    let mut is_empty = true;
+    let scanned = engine.scan(&[], &mut |_, _| {
+        is_empty = false;
         Err(std::io::ErrorKind::AlreadyExists.into())
     });
-    if !empty {
+    if !is_empty {
         return Err(Error::storage(std::io::Error::new(
             std::io::ErrorKind::AlreadyExists,
             "the data directory is not empty",
         )));
     }
-    found.map_err(Error::storage)?;
-    import_database(BufReader::with_capacity(1 << 16, file), length, engine)?;
+    scanned.map_err(Error::storage)?;
+
+    import_database(BufReader::with_capacity(READ_BUFFER_BYTES, file), length, engine)?;
     // Load the restored state to detect inconsistencies.
     MvccState::load(engine, Instant::now()).map(|state| state.head())
 }
@@ -118,6 +124,8 @@ pub(crate) fn import_database(source: impl Read + Seek, length: u64, engine: &mu
     let mut reader = BoltReader::open(source, length)?;
     let mut sink = RestoreBatchWriter { engine, batch: Batch::default(), bytes: 0 };
     sink.add(&MvccChange::Format)?;
+
+    // A compaction that was scheduled but has not finished counts as done.
     let mut compacted = 0;
     reader.visit(META_BUCKET.as_bytes(), &mut |key, value| {
         if [SCHEDULED_COMPACT_KEY.as_bytes(), FINISHED_COMPACT_KEY.as_bytes()].contains(&key) {
@@ -153,8 +161,8 @@ impl RestoreBatchWriter<'_> {
     fn add(&mut self, change: &MvccChange) -> Result<()> {
         change.encode(&mut self.batch);
         self.bytes += match change {
-            MvccChange::Write { kv, .. } => kv.bytes() + 64,
-            _ => 64,
+            MvccChange::Write { kv, .. } => kv.bytes() + CHANGE_OVERHEAD_BYTES,
+            _ => CHANGE_OVERHEAD_BYTES,
         };
         if self.bytes < BATCH_BYTES { Ok(()) } else { self.commit() }
     }
@@ -173,20 +181,30 @@ struct BoltRevisionKey {
     deleted: bool,
 }
 
+impl BoltRevisionKey {
+    /// Decodes the main revision, `_` and the sub-revision. A trailing `t` marks a tombstone.
+    fn decode(key: &[u8]) -> Option<Self> {
+        let (main, rest) = key.split_first_chunk()?;
+        let (sub, suffix) = rest.strip_prefix(b"_")?.split_first_chunk()?;
+
+        let main = Revision::from_be_bytes(*main);
+        if main <= 0 {
+            return None;
+        }
+        let sub = u32::try_from(i64::from_be_bytes(*sub)).ok()?;
+        let deleted = match suffix {
+            b"" => false,
+            b"t" => true,
+            _ => return None,
+        };
+        Some(Self { main, sub, deleted })
+    }
+}
+
 /// Parses a revision in the key format of etcd's `key` bucket.
 fn parse_revision(key: &[u8]) -> Result<BoltRevisionKey> {
-    let parse = || {
-        let (main, rest) = key.split_first_chunk()?;
-        let (sub, rest) = rest.strip_prefix(b"_")?.split_first_chunk()?;
-        let main = Revision::from_be_bytes(*main);
-        let sub = u32::try_from(i64::from_be_bytes(*sub)).ok()?;
-        (main > 0 && matches!(rest, b"" | b"t")).then_some(BoltRevisionKey {
-            main,
-            sub,
-            deleted: rest == b"t",
-        })
-    };
-    parse().ok_or_else(|| Error::corrupt(format!("invalid revision {}", key.escape_ascii())))
+    BoltRevisionKey::decode(key)
+        .ok_or_else(|| Error::corrupt(format!("invalid revision {}", key.escape_ascii())))
 }
 
 fn decode_version(key: &[u8], value: &[u8]) -> Result<MvccChange> {

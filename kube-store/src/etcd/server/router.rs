@@ -49,7 +49,7 @@ impl RequestRouter {
         &self,
         request: http::Request<Body>,
     ) -> impl Future<Output = Result<HttpResponse, Infallible>> + use<> {
-        let services = self.routes.clone().filter(|_| self.server.config.json_gateway);
+        let services = if self.server.config.json_gateway { self.routes.clone() } else { None };
         let server = self.server.clone();
         let client_identity = self.client_identity.clone();
         async move {

@@ -30,25 +30,41 @@ pub use super::restore::read_prefixes;
 /// A member's snapshot includes every write in its Raft log, because any of them may have been acknowledged.
 pub async fn save(engine: impl Engine, file: File, history: History) -> Result<Revision> {
     let now = Instant::now();
-    let load = move || match has_prefix(&engine, b"rs") {
-        true => {
-            Err(Error::Unavailable { reason: "the member was stopped while it received a snapshot".into() })
-        }
-        #[cfg(feature = "raft")]
-        false => crate::raft::load_replayed(&engine, now),
-        #[cfg(not(feature = "raft"))]
-        false if has_prefix(&engine, b"re") => {
-            Err(Error::Unavailable { reason: "reading a member's Raft log needs the feature `raft`".into() })
-        }
-        #[cfg(not(feature = "raft"))]
-        false => MvccState::load_prefixes(&engine, &MvccState::PREFIXES, now),
-    };
-    let state = crate::blocking::run(load).await??;
+    let state = crate::blocking::run(move || load_state(&engine, now)).await??;
+
+    // The history is exported through the `Store` trait, so serve the state from a temporary store.
     let config = Config { auto_compaction: AutoCompaction::Off, pack: false, ..Config::default() };
     let store = MvccDriver::start(state, config);
     let (history, leases) = MvccHistorySnapshot::read_with_leases(&store, history).await?;
     let records = store.records().await?;
     write_file(file, history, leases, records).await
+}
+
+/// Loads the state of a standalone store, or that of a Raft member with its whole log applied. Blocks.
+fn load_state(engine: &dyn Engine, now: Instant) -> Result<MvccState> {
+    /// The key that a Raft member has while it installs a snapshot.
+    const INSTALL_MARKER_KEY: &[u8] = b"rs";
+
+    if has_prefix(engine, INSTALL_MARKER_KEY) {
+        return Err(Error::Unavailable {
+            reason: "the member was stopped while it received a snapshot".into(),
+        });
+    }
+
+    #[cfg(feature = "raft")]
+    {
+        crate::raft::load_replayed(engine, now)
+    }
+    #[cfg(not(feature = "raft"))]
+    {
+        const LOG_ENTRY_PREFIX: &[u8] = b"re";
+
+        if has_prefix(engine, LOG_ENTRY_PREFIX) {
+            let reason = "reading a member's Raft log needs the feature `raft`".into();
+            return Err(Error::Unavailable { reason });
+        }
+        MvccState::load_prefixes(engine, &MvccState::PREFIXES, now)
+    }
 }
 
 /// Writes the keys of any `store` at one revision, with their leases, to an empty file that is open for reading and
@@ -65,9 +81,12 @@ async fn write_file(
     records: BTreeMap<Bytes, Bytes>,
 ) -> Result<Revision> {
     let revision = history.revision;
-    let write =
-        move || checksum::append(history.write(BufWriter::new(file), &leases, &records)?.into_inner()?);
-    crate::blocking::run(write).await?.map_err(Error::storage)?;
+    let written = crate::blocking::run(move || {
+        let out = history.write(BufWriter::new(file), &leases, &records)?;
+        checksum::append(out.into_inner()?)
+    })
+    .await?;
+    written.map_err(Error::storage)?;
     Ok(revision)
 }
 

@@ -147,6 +147,8 @@ impl ImpersonatingKvClient {
             }
             lease => lease,
         };
+
+        // A create revision of 0 means that the key does not exist. An existing key keeps its place in the queue.
         let key = Bytes::from([&queue_prefix(name)[..], format!("{lease:x}").as_bytes()].concat());
         let put = pb::PutRequest { key: key.clone(), value, lease, ..pb::PutRequest::default() };
         let get = pb::RangeRequest { key: key.clone(), ..pb::RangeRequest::default() };
@@ -227,14 +229,14 @@ impl WaiterKeyCleanupGuard {
 
 impl Drop for WaiterKeyCleanupGuard {
     fn drop(&mut self) {
-        let (Some((store, key)), Ok(runtime)) = (self.0.take(), tokio::runtime::Handle::try_current()) else {
-            return;
-        };
-        // If the delete fails, the key is removed when its lease expires.
+        let Some((store, key)) = self.0.take() else { return };
+
+        // Without a runtime, or if the delete fails, the key is removed when its lease expires.
+        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         runtime.spawn(async move {
             let request = TxnRequest::of([DeleteRequest::key(key).into()]);
             if let Err(error) = store.txn(request).await {
-                tracing::warn!(%error, "failed to delete lock or election key");
+                tracing::warn!(%error, "failed to delete lock or election key, which stays until its lease expires");
             }
         });
     }

@@ -103,13 +103,17 @@ async fn serve(
     let requires_leader = guard.requires_leader();
     let mut session = WatchSession::new(server, guard);
     let mut leaderless = std::pin::pin!(async {
-        match requires_leader {
-            true => server.group.wait_until_leaderless().await,
-            false => std::future::pending().await,
+        if requires_leader {
+            server.group.wait_until_leaderless().await
+        } else {
+            std::future::pending().await
         }
     });
+
     let mut more_requests = true;
     loop {
+        // Send all pending events before reading a request, whose answer must not land inside a response that is
+        // only partly encoded.
         let is_drained = session.collect().await;
         if !session.buffer.is_empty() {
             let sent = tokio::select! {

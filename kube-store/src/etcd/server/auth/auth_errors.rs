@@ -7,7 +7,8 @@ pub(super) fn verify_only_key() -> Status {
     Status::unknown("auth: token signing attempted with verify-only key")
 }
 
-macro_rules! refusals {
+/// Defines a constructor for each error, from its name, gRPC code and message.
+macro_rules! status_constructors {
     ($($name:ident: $code:ident $text:literal,)*) => {
         $(pub(in crate::etcd::server) fn $name() -> Status {
             Status::new(Code::$code, concat!("etcdserver: ", $text))
@@ -15,7 +16,7 @@ macro_rules! refusals {
     };
 }
 
-refusals! {
+status_constructors! {
     no_root_user: FailedPrecondition "root user does not exist",
     no_root_role: FailedPrecondition "root user does not have root role",
     user_exists: FailedPrecondition "user name already exists",

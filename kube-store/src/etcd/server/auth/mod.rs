@@ -147,23 +147,19 @@ impl AuthStore {
             && let Some(token) = metadata.get("token").or_else(|| metadata.get("authorization"))
         {
             let token = token.to_str().map_err(|_| auth_errors::invalid_token())?;
-            let identity = self.identify_token(&model, token).ok_or_else(auth_errors::invalid_token)?;
-            user = Some(identity.0);
-            token_revision = identity.1;
+            if let Some(jwt) = &self.config.jwt {
+                let claims =
+                    jwt.verify(token, self.now().unix_seconds()).ok_or_else(auth_errors::invalid_token)?;
+                user = Some(claims.user);
+                token_revision = Some(claims.revision);
+            } else {
+                let name = self.tokens.lock().authenticate(&model, token, self.now());
+                user = Some(name.ok_or_else(auth_errors::invalid_token)?);
+            }
         } else if model.enabled && self.config.trusts_certificates {
             user = certified.name().map(str::to_owned);
         }
         Ok(AuthenticatedCaller { model, user, token_revision })
-    }
-
-    /// Verifies a token and returns its user and, for a JWT, its auth revision.
-    fn identify_token(&self, model: &AuthState, token: &str) -> Option<(String, Option<u64>)> {
-        match &self.config.jwt {
-            Some(jwt) => jwt
-                .verify(token, self.now().unix_seconds())
-                .map(|identity| (identity.user, Some(identity.revision))),
-            None => Some((self.tokens.lock().authenticate(model, token, self.now())?, None)),
-        }
     }
 
     /// Authorizes a request. Attaching a key to a lease, or revoking one, requires write access to all keys
@@ -176,9 +172,14 @@ impl AuthStore {
         if caller.is_auth_disabled() {
             return Ok(());
         }
+
+        // An empty transaction has no keys to check, but still requires a user.
         caller.user()?;
         caller.require_current_revision()?;
-        required.keys.iter().try_for_each(|(access, key, end)| caller.require(*access, key, end))?;
+
+        for range in &required.keys {
+            caller.require(range.access, &range.key, &range.range_end)?;
+        }
         for lease in required.leases {
             self.require_lease(caller, KeyAccess::Write, lease).await?;
         }
@@ -201,7 +202,10 @@ impl AuthStore {
             // A nonexistent lease has no keys.
             _ => Vec::new(),
         };
-        keys.iter().try_for_each(|key| caller.require(access, key, &Bytes::new()))
+        for key in &keys {
+            caller.require(access, key, &Bytes::new())?;
+        }
+        Ok(())
     }
 
     /// Returns the auth revision, which increases whenever users or roles change.
@@ -234,30 +238,43 @@ impl AuthStore {
         if changes.is_empty() {
             return Ok(output);
         }
+
         // Compare-and-swap on the auth revision, to avoid overwriting a concurrent change by another member.
         let metadata = records::writable(&*self.store).map_err(convert::status)?;
-        let swapped = metadata.swap_records(old.revision_record(), changes).await;
-        if swapped.map_err(convert::status)? { Ok(output) } else { Err(auth_errors::old_revision()) }
+        let swapped = metadata.swap_records(old.revision_record(), changes).await.map_err(convert::status)?;
+        if !swapped {
+            return Err(auth_errors::old_revision());
+        }
+        Ok(output)
     }
 
+    /// Checks a user's password and issues a token.
     async fn authenticate(&self, user: &str, password: String) -> Result<String, Status> {
         let model = self.model().await?;
         if !model.enabled {
             return Err(auth_errors::not_enabled());
         }
+
         if model.token_key.is_none() && self.config.jwt.is_none() {
             // Auth data restored from an etcd snapshot has no token key.
             let key = generate_token_key()?;
-            self.change(|model| Ok(_ = model.token_key.get_or_insert(key))).await?;
+            self.change(|model| {
+                model.token_key.get_or_insert(key);
+                Ok(())
+            })
+            .await?;
         }
+
         let hash = model.password_hash(user)?.ok_or_else(auth_errors::auth_failed)?;
         let hash = String::from_utf8(hash.to_vec()).map_err(|_| auth_errors::auth_failed())?;
         let is_match = self.run_bcrypt(move || bcrypt::verify(password, &hash)).await?;
+
         // Reload the auth state, because the password may have changed during the bcrypt comparison.
         let latest = self.model().await?;
         if !is_match || latest.password_hash(user)? != model.password_hash(user)? {
             return Err(auth_errors::auth_failed());
         }
+
         match &self.config.jwt {
             Some(jwt) => jwt
                 .sign(user, latest.revision, self.now().unix_seconds())
@@ -284,12 +301,14 @@ impl AuthStore {
         &self,
         work: impl FnOnce() -> Result<T, bcrypt::BcryptError> + Send + 'static,
     ) -> Result<T, Status> {
-        let to_status =
-            |error: &dyn std::fmt::Display| Status::invalid_argument(format!("etcdserver: {error}"));
-        let _permit = self.hash_permits.acquire().await.map_err(|error| to_status(&error))?;
-        let done = crate::blocking::run(work).await.map_err(super::convert::status)?;
-        done.map_err(|error| to_status(&error))
+        let _permit = self.hash_permits.acquire().await.map_err(hashing_failed)?;
+        let result = crate::blocking::run(work).await.map_err(convert::status)?;
+        result.map_err(hashing_failed)
     }
+}
+
+fn hashing_failed(error: impl std::fmt::Display) -> Status {
+    Status::invalid_argument(format!("etcdserver: {error}"))
 }
 
 /// Verifies a token against an auth state with the single user `a`.

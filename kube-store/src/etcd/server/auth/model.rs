@@ -106,8 +106,10 @@ impl AuthState {
     /// Returns a user's password hash, or `None` for a user created with `no_password`.
     pub(super) fn password_hash(&self, user: &str) -> Result<Option<Bytes>, Status> {
         let user = self.users.get(user).ok_or_else(auth_errors::auth_failed)?;
-        let no_password = user.options.as_ref().is_some_and(|options| options.no_password);
-        Ok((!no_password).then(|| user.password.clone()))
+        if user.options.as_ref().is_some_and(|options| options.no_password) {
+            return Ok(None);
+        }
+        Ok(Some(user.password.clone()))
     }
 
     pub(super) fn enable(&mut self) -> Result<(), Status> {
@@ -209,14 +211,20 @@ impl AuthState {
             return Err(auth_errors::invalid_management());
         }
         self.roles.remove(name).ok_or_else(auth_errors::role_not_found)?;
-        self.users.values_mut().for_each(|user| user.roles.retain(|role| role != name));
+        for user in self.users.values_mut() {
+            user.roles.retain(|role| role != name);
+        }
         Ok(())
     }
 
+    /// Grants a permission to a role. It replaces an earlier permission for the same range.
     pub(super) fn grant(&mut self, role: &str, permission: pb::Permission) -> Result<(), Status> {
         let role = self.role_mut(role)?;
-        let same = |p: &&mut pb::Permission| p.key == permission.key && p.range_end == permission.range_end;
-        match role.key_permission.iter_mut().find(same) {
+        let same_range = role
+            .key_permission
+            .iter_mut()
+            .find(|granted| granted.key == permission.key && granted.range_end == permission.range_end);
+        match same_range {
             Some(existing) => existing.perm_type = permission.perm_type,
             None => {
                 role.key_permission.push(permission);
@@ -267,15 +275,21 @@ fn is_root(user: &pb::User) -> bool {
     user.roles.iter().any(|role| role == ROOT)
 }
 
+/// Appends the record changes that turn the entries `old` of a bucket into `new`.
 fn diff_bucket<T: Message + PartialEq>(
     bucket: &str,
     old: &BTreeMap<String, T>,
     new: &BTreeMap<String, T>,
     changes: &mut MetadataRecordChanges,
 ) {
-    let name = |key: &String| Bytes::from([bucket, key].concat());
-    let deleted = old.keys().filter(|key| !new.contains_key(*key));
-    changes.extend(deleted.map(|key| (name(key), None)));
-    let changed = new.iter().filter(|(key, value)| old.get(*key) != Some(*value));
-    changes.extend(changed.map(|(key, value)| (name(key), Some(value.encode_to_vec().into()))));
+    for key in old.keys() {
+        if !new.contains_key(key) {
+            changes.push((format!("{bucket}{key}").into(), None));
+        }
+    }
+    for (key, value) in new {
+        if old.get(key) != Some(value) {
+            changes.push((format!("{bucket}{key}").into(), Some(value.encode_to_vec().into())));
+        }
+    }
 }

@@ -9,10 +9,17 @@ use crate::etcd::r#gen::etcdserverpb as pb;
 /// The key ranges and leases for which a request must be authorized.
 #[derive(Debug, Default)]
 pub(in crate::etcd::server) struct RequiredAccess {
-    /// The access type, key and range end of each key range.
-    pub(super) keys: Vec<(KeyAccess, Bytes, Bytes)>,
+    pub(super) keys: Vec<RangeAccess>,
     /// Leases that the request attaches a key to, which requires write access to their other keys.
     pub(super) leases: Vec<i64>,
+}
+
+/// The access that a request needs to one key range, which is in etcd's notation.
+#[derive(Debug)]
+pub(super) struct RangeAccess {
+    pub(super) access: KeyAccess,
+    pub(super) key: Bytes,
+    pub(super) range_end: Bytes,
 }
 
 impl RequiredAccess {
@@ -41,7 +48,7 @@ impl RequiredAccess {
     }
 
     fn add_keys(&mut self, access: KeyAccess, key: &Bytes, end: &Bytes) {
-        self.keys.push((access, key.clone(), end.clone()));
+        self.keys.push(RangeAccess { access, key: key.clone(), range_end: end.clone() });
     }
 
     fn add_range(&mut self, request: &pb::RangeRequest) {
@@ -67,7 +74,10 @@ impl RequiredAccess {
 
     fn add_txn(&mut self, request: &pb::TxnRequest) {
         use pb::request_op::Request;
-        request.compare.iter().for_each(|c| self.add_keys(KeyAccess::Read, &c.key, &c.range_end));
+
+        for compare in &request.compare {
+            self.add_keys(KeyAccess::Read, &compare.key, &compare.range_end);
+        }
         for op in request.success.iter().chain(&request.failure) {
             match &op.request {
                 Some(Request::RequestRange(range)) => self.add_range(range),

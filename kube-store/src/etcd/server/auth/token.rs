@@ -62,12 +62,18 @@ pub(super) fn verify(model: &AuthState, text: &str) -> Option<(String, u64)> {
     let expiry = parts.next()?;
     let user = parts.next()?;
     let tag = parts.next()?;
+    if parts.next().is_some() {
+        return None;
+    }
+
     let expiry = u64::from_str_radix(expiry, 16).ok()?;
     let user = String::from_utf8(hex::decode(user).ok()?).ok()?;
+    let tag = hex::decode(tag).ok()?;
+
     let password = model.password_hash(&user).ok()??;
-    hmac::verify(&signing_key(model)?, &signing_payload(expiry, &user, &password), &hex::decode(tag).ok()?)
-        .ok()?;
-    parts.next().is_none().then_some((user, expiry))
+    let payload = signing_payload(expiry, &user, &password);
+    hmac::verify(&signing_key(model)?, &payload, &tag).ok()?;
+    Some((user, expiry))
 }
 
 impl TokenCache {
@@ -99,9 +105,11 @@ impl TokenCache {
             return;
         }
         self.expiries.retain(|_, expiry| *expiry > now);
-        if self.expiries.len() >= MAX_CACHED_TOKENS {
-            let first = self.expiries.iter().min_by_key(|(_, expiry)| **expiry).map(|(text, _)| text.clone());
-            first.and_then(|text| self.expiries.remove(&text));
+        if self.expiries.len() >= MAX_CACHED_TOKENS
+            && let Some((first_to_expire, _)) = self.expiries.iter().min_by_key(|(_, expiry)| **expiry)
+        {
+            let token = first_to_expire.clone();
+            self.expiries.remove(&token);
         }
     }
 }

@@ -2,10 +2,14 @@
 
 use std::io::{self, Seek, SeekFrom, Write};
 
+use bytes::BufMut;
+
 use super::{
     BRANCH, FREELIST, HEADER_LEN, IS_BUCKET, LEAF, MAGIC, META, META_CHECKSUMMED_LEN, VERSION, checksum,
 };
 
+/// The freelist follows the two meta pages.
+const FREELIST_PAGE_ID: u64 = 2;
 const PAGE_SIZE: usize = 4096;
 /// The size up to which a leaf is filled, with overflow pages. Values are often about as large as a page, so leaves of
 /// one page would be up to half padding.
@@ -62,21 +66,25 @@ impl PageBuilder {
         // At most one element exceeds `LEAF_SIZE`, so the element count fits in a `u16` and the overflow
         // page count in a `u32`.
         write_page_header(&mut page, id, kind, self.elements.len() as u16, (length / PAGE_SIZE - 1) as u32);
-        let mut data = HEADER_LEN * self.elements.len();
-        for (n, element) in self.elements.iter().enumerate() {
-            let position = (data - HEADER_LEN * n) as u32;
-            let key = element.key.len() as u32;
-            let value = element.value.len() as u32;
+
+        // All element headers come first. Each has the offset of its key relative to itself.
+        let mut data_offset = HEADER_LEN * self.elements.len();
+        for (index, element) in self.elements.iter().enumerate() {
+            let key_offset = (data_offset - HEADER_LEN * index) as u32;
+            let key_len = element.key.len() as u32;
             if kind == LEAF {
-                [element.flags_or_child as u32, position, key, value]
-                    .iter()
-                    .for_each(|field| page.extend(field.to_le_bytes()));
+                page.put_u32_le(element.flags_or_child as u32);
+                page.put_u32_le(key_offset);
+                page.put_u32_le(key_len);
+                page.put_u32_le(element.value.len() as u32);
             } else {
-                [position, key].iter().for_each(|field| page.extend(field.to_le_bytes()));
-                page.extend(element.flags_or_child.to_le_bytes());
+                page.put_u32_le(key_offset);
+                page.put_u32_le(key_len);
+                page.put_u64_le(element.flags_or_child);
             }
-            data += element.key.len() + element.value.len();
+            data_offset += element.key.len() + element.value.len();
         }
+
         for element in &self.elements {
             page.extend_from_slice(&element.key);
             page.extend_from_slice(&element.value);
@@ -138,12 +146,14 @@ impl<W: Write + Seek> BoltWriter<W> {
             buckets.page.push(IS_BUCKET.into(), &name, &value);
         }
         let root = self.finish_tree(buckets)?;
+
         self.out.seek(SeekFrom::Start(0))?;
         for id in [0, 1] {
             self.out.write_all(&encode_meta(id, root, self.next_page_id))?;
         }
+
         let mut free = Vec::with_capacity(PAGE_SIZE);
-        write_page_header(&mut free, 2, FREELIST, 0, 0);
+        write_page_header(&mut free, FREELIST_PAGE_ID, FREELIST, 0, 0);
         free.resize(PAGE_SIZE, 0);
         self.out.write_all(&free)?;
         self.out.flush()?;
@@ -185,10 +195,19 @@ impl<W: Write + Seek> BoltWriter<W> {
 fn encode_meta(id: u64, root: u64, pages: u64) -> Vec<u8> {
     let mut page = Vec::with_capacity(PAGE_SIZE);
     write_page_header(&mut page, id, META, 0, 0);
-    [MAGIC, VERSION, PAGE_SIZE as u32, 0].iter().for_each(|field| page.extend(field.to_le_bytes()));
-    // Write the meta page's fields: root page, root bucket sequence, freelist page, page count and
-    // transaction ID. Readers use the meta page with the higher transaction ID.
-    [root, 0, 2, pages, id + 2].iter().for_each(|field| page.extend(field.to_le_bytes()));
+
+    // Readers use the meta page with the higher transaction ID.
+    let transaction_id = id + 2;
+    page.put_u32_le(MAGIC);
+    page.put_u32_le(VERSION);
+    page.put_u32_le(PAGE_SIZE as u32);
+    page.put_u32_le(0); // Flags.
+    page.put_u64_le(root);
+    page.put_u64_le(0); // The root bucket's sequence.
+    page.put_u64_le(FREELIST_PAGE_ID);
+    page.put_u64_le(pages);
+    page.put_u64_le(transaction_id);
+
     let sum = checksum(page.get(HEADER_LEN..HEADER_LEN + META_CHECKSUMMED_LEN).unwrap_or_default());
     page.extend(sum.to_le_bytes());
     page.resize(PAGE_SIZE, 0);

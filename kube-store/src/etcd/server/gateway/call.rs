@@ -63,6 +63,7 @@ impl GatewayCall {
             Ok(body) => grpc_request(self.method, &self.headers, body),
             Err(status) => return responses::error_response(&status),
         };
+
         let server = self.server;
         let services = self.services;
         let method = self.method;
@@ -92,16 +93,17 @@ async fn respond(
     mut responses: Pin<Box<dyn Stream<Item = JsonResponseResult> + Send>>,
 ) -> HttpResponse {
     let first = responses.next().await;
-    match (streams, first) {
-        (Streams::None, first) => {
-            // Drain the stream so that the call runs to completion.
-            responses.for_each(|_| ready(())).await;
-            let none = || Err(Status::internal("missing response message"));
-            first
-                .unwrap_or_else(none)
-                .map_or_else(|status| responses::error_response(&status), responses::unary_response)
-        }
-        (_, first) => responses::streaming_response(first, responses),
+    if streams != Streams::None {
+        return responses::streaming_response(first, responses);
+    }
+
+    // Drain the stream so that the call runs to completion.
+    while responses.next().await.is_some() {}
+
+    match first {
+        Some(Ok(text)) => responses::unary_response(text),
+        Some(Err(status)) => responses::error_response(&status),
+        None => responses::error_response(&Status::internal("missing response message")),
     }
 }
 
@@ -110,13 +112,17 @@ fn grpc_request(method: &Method, headers: &HeaderMap, body: Body) -> Request<Bod
     let mut request = Request::new(body);
     *request.method_mut() = http::Method::POST;
     *request.uri_mut() = Uri::from_static(method.path);
+
     for (name, value) in headers {
-        let metadata_name =
-            name.as_str().strip_prefix(METADATA_PREFIX).and_then(|name| name.parse::<HeaderName>().ok());
-        if let Some(name) = metadata_name.or_else(|| (name == header::AUTHORIZATION).then(|| name.clone())) {
-            request.headers_mut().append(name, value.clone());
+        if name == header::AUTHORIZATION {
+            request.headers_mut().append(header::AUTHORIZATION, value.clone());
+        } else if let Some(metadata_name) = name.as_str().strip_prefix(METADATA_PREFIX)
+            && let Ok(metadata_name) = metadata_name.parse::<HeaderName>()
+        {
+            request.headers_mut().append(metadata_name, value.clone());
         }
     }
+
     let grpc = HeaderValue::from_static("application/grpc");
     request.headers_mut().insert(header::CONTENT_TYPE, grpc);
     // As in etcd, a client certificate does not authenticate gateway requests.
@@ -134,11 +140,10 @@ async fn forward(
     flow: Option<&MessageCounters>,
 ) -> Result<(), Status> {
     admit(server, &request)?;
-    let response = match services.call(request).await {
-        Ok(response) => response,
-        Err(never) => match never {},
-    };
+    let Ok(response) = services.call(request).await;
+    // A call that fails before its first message has its status in the headers.
     check_grpc_status(response.headers())?;
+
     let mut body = response.into_body();
     let mut buffer = BytesMut::new();
     loop {
@@ -146,17 +151,18 @@ async fn forward(
             let mut text = String::new();
             write(method.response, message, &mut text)
                 .map_err(|error| Status::internal(error.to_string()))?;
-            flow.into_iter().for_each(|flow| flow.sent.add(1));
+            if let Some(flow) = flow {
+                flow.sent.add(1);
+            }
             // Ignore a failed send of the response: if the client has disconnected, the whole call is about
             // to be dropped.
             let _ = responses.send(Ok(text)).await;
         }
-        match body.frame().await.transpose()?.map(http_body::Frame::into_data) {
-            Some(Ok(data)) => buffer.extend_from_slice(&data),
-            Some(Err(frame)) => {
-                return frame.into_trailers().map_or(Ok(()), |fields| check_grpc_status(&fields));
-            }
-            None => return Ok(()),
+
+        let Some(frame) = body.frame().await else { return Ok(()) };
+        match frame?.into_data() {
+            Ok(data) => buffer.extend_from_slice(&data),
+            Err(frame) => return check_grpc_status(&frame.into_trailers().unwrap_or_default()),
         }
     }
 }

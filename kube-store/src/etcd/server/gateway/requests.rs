@@ -62,8 +62,10 @@ impl JsonRequestDecoder {
     pub(super) async fn into_streaming_body(mut self) -> Result<Body, Status> {
         // etcd reports an unparsable first request of a stream with the gRPC code `Unknown`.
         let first = self.next_request().await.map_err(|status| Status::unknown(status.message()))?;
-        let more = first.is_some();
-        let requests = stream::iter(first).chain(self.into_stream().take_while(move |_| async move { more }));
+        let requests = match first {
+            Some(first) => stream::iter([first]).chain(self.into_stream()).left_stream(),
+            None => stream::empty::<Bytes>().right_stream(),
+        };
         Ok(Body::new(StreamBody::new(requests.map(|request| Ok::<_, Status>(Frame::data(request))))))
     }
 
@@ -79,14 +81,19 @@ impl JsonRequestDecoder {
             if let Some(text) = self.splitter.next_value()? {
                 return self.transcode(&text).map(Some);
             }
-            match self.body.frame().await.transpose()? {
-                Some(frame) => frame.into_data().iter().for_each(|data| self.splitter.push(data)),
-                None => return self.splitter.finish()?.map(|text| self.transcode(&text)).transpose(),
+
+            let Some(frame) = self.body.frame().await else {
+                return self.splitter.finish()?.map(|text| self.transcode(&text)).transpose();
+            };
+            if let Some(data) = frame?.data_ref() {
+                self.splitter.push(data);
             }
         }
     }
 
+    /// Converts one JSON value to a gRPC message with its prefix.
     fn transcode(&self, text: &[u8]) -> Result<Bytes, Status> {
+        // The length is known only after encoding, so the prefix is filled in last.
         let mut request = vec![0; GRPC_PREFIX_LEN];
         encode(self.message, text, &mut request).map_err(|error| invalid_json(&error))?;
         let length = request.len() - GRPC_PREFIX_LEN;
@@ -96,7 +103,10 @@ impl JsonRequestDecoder {
         if let Some(prefix) = request.get_mut(1..GRPC_PREFIX_LEN) {
             prefix.copy_from_slice(&u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes());
         }
-        self.flow.iter().for_each(|flow| flow.received.add(1));
+
+        if let Some(flow) = &self.flow {
+            flow.received.add(1);
+        }
         Ok(request.into())
     }
 }

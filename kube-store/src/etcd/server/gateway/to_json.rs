@@ -16,6 +16,7 @@ use super::schema::{Kind, Message};
 
 /// Appends the JSON form of an encoded protobuf message to `out`.
 pub(super) fn write(message: &Message, mut wire: Bytes, out: &mut String) -> Result<(), DecodeError> {
+    // Protobuf allows fields in any order, so the text of each field is collected before any is written.
     let mut texts = vec![String::new(); message.0.len()];
     while wire.has_remaining() {
         let (number, wire_type) = decode_key(&mut wire)?;
@@ -48,27 +49,29 @@ fn write_value(
     wire: &mut Bytes,
     out: &mut String,
 ) -> Result<(), DecodeError> {
-    if matches!(kind, Kind::Text | Kind::Bytes | Kind::Message(_)) {
-        let mut value = Bytes::new();
-        encoding::bytes::merge(wire_type, &mut value, wire, DecodeContext::default())?;
-        return match kind {
-            Kind::Message(message) => write(message, value, out),
-            Kind::Text => {
-                quote(&String::from_utf8_lossy(&value), out);
-                Ok(())
-            }
-            _ => {
-                out.push('"');
-                STANDARD.encode_string(&value, out);
-                out.push('"');
-                Ok(())
-            }
-        };
+    match kind {
+        Kind::Message(message) => write(message, read_bytes(wire_type, wire)?, out)?,
+        Kind::Text => quote(&String::from_utf8_lossy(&read_bytes(wire_type, wire)?), out),
+        Kind::Bytes => {
+            let value = read_bytes(wire_type, wire)?;
+            out.push('"');
+            STANDARD.encode_string(&value, out);
+            out.push('"');
+        }
+        Kind::Bool | Kind::Int64 | Kind::Uint64 | Kind::Uint32 | Kind::Enum(_) => {
+            let mut value = 0;
+            encoding::uint64::merge(wire_type, &mut value, wire, DecodeContext::default())?;
+            write_number(kind, value, out);
+        }
     }
-    let mut value = 0;
-    encoding::uint64::merge(wire_type, &mut value, wire, DecodeContext::default())?;
-    write_number(kind, value, out);
     Ok(())
+}
+
+/// Reads a length-delimited value.
+fn read_bytes(wire_type: WireType, wire: &mut Bytes) -> Result<Bytes, DecodeError> {
+    let mut value = Bytes::new();
+    encoding::bytes::merge(wire_type, &mut value, wire, DecodeContext::default())?;
+    Ok(value)
 }
 
 fn write_number(kind: Kind, value: u64, out: &mut String) {

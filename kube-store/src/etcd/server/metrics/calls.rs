@@ -90,20 +90,47 @@ struct MethodMetrics {
     latency: Option<Histogram>,
 }
 
+impl MethodMetrics {
+    fn new(kind: RpcType, extensive: bool) -> Self {
+        let mut metrics = Self::default();
+        if extensive {
+            metrics.latency = Some(Histogram::new(DEFAULT_BUCKETS));
+        }
+        if kind != RpcType::Unary {
+            metrics.messages = Some(Arc::default());
+        }
+        metrics
+    }
+
+    fn messages_received(&self) -> u64 {
+        match &self.messages {
+            Some(messages) => messages.received.get(),
+            None => self.started.get(),
+        }
+    }
+
+    fn messages_sent(&self) -> u64 {
+        match &self.messages {
+            Some(messages) => messages.sent.get(),
+            None => self.handled[Code::Ok as usize].get(),
+        }
+    }
+}
+
 impl GrpcMetrics {
+    /// Creates zeroed metrics. `extensive` adds latency histograms.
     pub(super) fn new(extensive: bool) -> Self {
-        let times = || extensive.then(|| Histogram::new(DEFAULT_BUCKETS));
-        let flow = |kind: &RpcType| (*kind != RpcType::Unary).then(Arc::default);
-        let method =
-            |kind| MethodMetrics { latency: times(), messages: flow(kind), ..MethodMetrics::default() };
-        Self(METHODS.iter().map(|(_, _, kind)| method(kind)).collect())
+        Self(METHODS.iter().map(|(_, _, kind)| MethodMetrics::new(*kind, extensive)).collect())
     }
 
     /// Records the start of a call to the method at `path`.
     pub(in super::super) fn begin(&self, path: &str) -> InFlightCall<'_> {
         let method = method_index(path).and_then(|number| self.0.get(number));
-        let start = method.filter(|method| method.latency.is_some()).map(|_| Instant::now());
+        let mut start = None;
         if let Some(method) = method {
+            if method.latency.is_some() {
+                start = Some(Instant::now());
+            }
             method.started.add(1);
         }
         InFlightCall { method, start }
@@ -117,36 +144,49 @@ impl GrpcMetrics {
 
     /// Encodes the `grpc_server_*` metric families.
     pub(super) fn encode(&self, encoder: &mut TextEncoder) {
-        let all = || self.0.iter().zip(METHODS.map(method_labels));
-        let ok = |method: &MethodMetrics| method.handled.first().map_or(0, Counter::get);
-        let received = |method: &MethodMetrics| {
-            method.messages.as_ref().map_or(method.started.get(), |flow| flow.received.get())
-        };
-        let sent =
-            |method: &MethodMetrics| method.messages.as_ref().map_or(ok(method), |flow| flow.sent.get());
         encoder.family("grpc_server_started_total", MetricType::Counter, "");
-        all().for_each(|(method, labels)| encoder.sample(&labels, method.started.get()));
+        for (method, labels) in self.labeled_methods() {
+            encoder.sample(&labels, method.started.get());
+        }
+
         encoder.family("grpc_server_msg_received_total", MetricType::Counter, "");
-        all().for_each(|(method, labels)| encoder.sample(&labels, received(method)));
+        for (method, labels) in self.labeled_methods() {
+            encoder.sample(&labels, method.messages_received());
+        }
+
         encoder.family("grpc_server_msg_sent_total", MetricType::Counter, "");
-        all().for_each(|(method, labels)| encoder.sample(&labels, sent(method)));
+        for (method, labels) in self.labeled_methods() {
+            encoder.sample(&labels, method.messages_sent());
+        }
+
         encoder.family("grpc_server_handled_total", MetricType::Counter, "");
-        for (method, [name, service, kind]) in all() {
+        for (method, [name, service, kind]) in self.labeled_methods() {
+            // An outcome that has never occurred has no series.
             for (count, code) in method.handled.iter().zip(0..).filter(|(count, _)| count.get() > 0) {
                 let code = go_code_name(Code::from_i32(code));
                 encoder.sample(&[("grpc_code", code.as_str()), name, service, kind], count.get());
             }
         }
+
         if self.0.iter().any(|method| method.latency.is_some()) {
             encoder.family("grpc_server_handling_seconds", MetricType::Histogram, "");
-            for (method, labels) in all() {
-                method.latency.iter().for_each(|times| encoder.histogram(&labels, times));
+            for (method, labels) in self.labeled_methods() {
+                if let Some(latency) = &method.latency {
+                    encoder.histogram(&labels, latency);
+                }
             }
         }
     }
+
+    fn labeled_methods(&self) -> impl Iterator<Item = (&MethodMetrics, MethodLabels)> {
+        self.0.iter().zip(METHODS.map(|(service, name, kind)| method_labels(service, name, kind)))
+    }
 }
 
-fn method_labels<'a>((service, name, kind): (&'a str, &'a str, RpcType)) -> [(&'a str, &'a str); 3] {
+/// The names and values of the labels that identify a method.
+type MethodLabels = [(&'static str, &'static str); 3];
+
+fn method_labels(service: &'static str, name: &'static str, kind: RpcType) -> MethodLabels {
     let kind = match kind {
         RpcType::Unary => "unary",
         RpcType::ServerStream => "server_stream",

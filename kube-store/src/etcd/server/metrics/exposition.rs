@@ -27,6 +27,7 @@ impl EtcdServer {
 
     /// Encodes the store's status and its Raft status.
     async fn encode_status_metrics(&self, encoder: &mut TextEncoder) {
+        // Values that cannot be read are reported as 0, so that the rest of the page is still served.
         let status = self.store.status().await.unwrap_or_default();
         let view = self.group.raft_view(status.revision);
         let member_id = self.group.header_fields().member;
@@ -72,16 +73,26 @@ impl EtcdServer {
 fn encode_peer_metrics(encoder: &mut TextEncoder, peers: &crate::raft::peer::PeerMetrics) {
     let links = peers.links();
     let links: Vec<_> = links.iter().map(|(id, link)| (format!("{id:x}"), link)).collect();
+
     encoder.family("etcd_network_peer_sent_bytes_total", Counter, "");
-    links.iter().for_each(|(id, link)| encoder.sample(&[("To", id.as_str())], link.sent.get()));
+    for (id, link) in &links {
+        encoder.sample(&[("To", id.as_str())], link.sent.get());
+    }
+
     encoder.family("etcd_network_peer_received_bytes_total", Counter, "");
-    links.iter().for_each(|(id, link)| encoder.sample(&[("From", id.as_str())], link.received.get()));
+    for (id, link) in &links {
+        encoder.sample(&[("From", id.as_str())], link.received.get());
+    }
+
     encoder.family("etcd_network_peer_sent_failures_total", Counter, "");
-    links
-        .iter()
-        .for_each(|(id, link)| encoder.sample(&[("To", id.as_str())], link.connection_failures.get()));
+    for (id, link) in &links {
+        encoder.sample(&[("To", id.as_str())], link.connection_failures.get());
+    }
+
     encoder.family("etcd_network_peer_round_trip_time_seconds", MetricType::Histogram, "");
-    links.iter().for_each(|(id, link)| encoder.histogram(&[("To", id.as_str())], &link.round_trips));
+    for (id, link) in &links {
+        encoder.histogram(&[("To", id.as_str())], &link.round_trips);
+    }
 }
 
 impl EtcdServerMetrics {

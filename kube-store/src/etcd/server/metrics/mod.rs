@@ -23,11 +23,13 @@ pub(super) struct EtcdServerMetrics {
     pub(super) deletes: Counter,
     pub(super) ranges: Counter,
     pub(super) txns: Counter,
-    /// The number of in-flight writes. `failed` counts writes that failed as unavailable, and `slow` counts
-    /// slow writes.
+    /// The number of in-flight writes.
     pub(super) pending: Gauge,
+    /// The number of writes that failed because the store was unavailable.
     pub(super) failed: Counter,
+    /// The number of writes that took longer than `ServerConfig::slow`.
     pub(super) slow: Counter,
+    /// The number of linearizable reads that failed because the store was unavailable.
     pub(super) reads_failed: Counter,
     pub(super) leases_granted: Counter,
     pub(super) leases_renewed: Counter,
@@ -42,9 +44,9 @@ pub(super) struct EtcdServerMetrics {
     pub(super) promoted: Counter,
     pub(super) healthy: Counter,
     pub(super) unhealthy: Counter,
-    /// The duration of client-requested compactions in milliseconds. The next field is the Unix time of the
-    /// last one, in seconds.
+    /// The duration of client-requested compactions in milliseconds.
     pub(super) compactions: Histogram,
+    /// The Unix time of the last client-requested compaction, in seconds.
     pub(super) compacted_at: Gauge,
     pub(super) snapshots: Histogram,
     pub(super) defragmentations: Histogram,
@@ -127,12 +129,15 @@ impl EtcdServerMetrics {
     fn count_ops(&self, response: &TxnResponse) {
         let mut counts = TxnOpCounts::default();
         counts.add(&response.results);
-        for (counter, amount) in
-            [(&self.puts, counts.puts), (&self.deletes, counts.deletes), (&self.ranges, counts.ranges)]
-        {
-            if amount > 0 {
-                counter.add(amount);
-            }
+
+        if counts.puts > 0 {
+            self.puts.add(counts.puts);
+        }
+        if counts.deletes > 0 {
+            self.deletes.add(counts.deletes);
+        }
+        if counts.ranges > 0 {
+            self.ranges.add(counts.ranges);
         }
         if counts.puts + counts.deletes + counts.ranges > 1 {
             self.txns.add(1);

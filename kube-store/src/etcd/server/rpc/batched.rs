@@ -1,3 +1,5 @@
+//! A write buffer that lets a connection's task send many HTTP/2 frames with one system call.
+
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -91,7 +93,9 @@ impl<C: AsyncWrite + Unpin> AsyncWrite for BufferedConnection<C> {
     ) -> Poll<io::Result<usize>> {
         let mut inner = self.0.lock();
         ready!(inner.poll_reserve(cx))?;
-        buffers.iter().for_each(|buffer| inner.pending.extend_from_slice(buffer));
+        for buffer in buffers {
+            inner.pending.extend_from_slice(buffer);
+        }
         Poll::Ready(Ok(buffers.iter().map(|buffer| buffer.len()).sum()))
     }
 

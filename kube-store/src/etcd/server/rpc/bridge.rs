@@ -25,32 +25,34 @@ pub(super) async fn call(mut router: RequestRouter, request: H2Request, mut resp
     let path = request.uri().path().to_owned();
     let in_flight = metrics.calls.begin(&path);
     let flow = metrics.calls.message_counters(&path);
+
     // JSON gateway requests have no gRPC framing, and the gateway enforces their deadline itself.
-    let is_json = gateway::is_gateway_path(&path);
-    let framing = (!is_json).then(|| GrpcFramingScanner::new(router.max_message_bytes()));
-    let received =
-        |body| Body::new(SizeLimitedRequestBody { body, framing, flow: flow.clone(), rejected: false });
-    let mut expired = pin!(wait_for_deadline(grpc_timeout(request.headers()).filter(|_| !is_json)));
+    let mut framing = None;
+    let mut timeout = None;
+    if !gateway::is_gateway_path(&path) {
+        framing = Some(GrpcFramingScanner::new(router.max_message_bytes()));
+        timeout = grpc_timeout(request.headers());
+    }
+    let mut expired = pin!(wait_for_deadline(timeout));
+
     let handled = async {
-        let response = match router.call(request.map(received)).await {
-            Ok(response) => response,
-            Err(never) => match never {},
-        };
+        let request = request.map(|body| {
+            Body::new(SizeLimitedRequestBody { body, framing, flow: flow.clone(), rejected: false })
+        });
+        let Ok(response) = router.call(request).await;
         let (parts, body) = response.into_parts();
         (http::Response::from_parts(parts, ()), body)
     };
-    let reset = async |respond: &mut H2Responder| {
-        // Wait for the client to reset the HTTP/2 stream, for any reason.
-        let _ = poll_fn(|cx| respond.poll_reset(cx)).await;
-    };
     let (head, body) = tokio::select! {
         handled = handled => handled,
-        () = reset(&mut respond) => return,
+        // A reset of the HTTP/2 stream cancels the call, whatever its reason.
+        _ = poll_fn(|cx| respond.poll_reset(cx)) => return,
         () = &mut expired => {
             in_flight.end(Code::DeadlineExceeded);
             return send_error(&mut respond, &deadline_exceeded());
         }
     };
+
     // Sending fails if the client has disconnected.
     if let Ok(code) = send(&mut respond, head, body, flow.as_deref(), expired).await {
         in_flight.end(code);
@@ -130,11 +132,20 @@ struct SizeLimitedRequestBody {
 
 impl SizeLimitedRequestBody {
     fn accept_data(&mut self, data: Bytes) -> Result<http_body::Frame<Bytes>, Status> {
-        let to_status = |error: h2::Error| Status::cancelled(error.to_string());
-        self.body.flow_control().release_capacity(data.len()).map_err(to_status)?;
+        let released = self.body.flow_control().release_capacity(data.len());
+        released.map_err(|error| Status::cancelled(error.to_string()))?;
+
         if let Some(framing) = &mut self.framing {
-            let messages = framing.count_messages(&data).inspect_err(|_| self.rejected = true)?;
-            self.flow.iter().for_each(|flow| flow.received.add(messages));
+            let messages = match framing.count_messages(&data) {
+                Ok(messages) => messages,
+                Err(status) => {
+                    self.rejected = true;
+                    return Err(status);
+                }
+            };
+            if let Some(flow) = &self.flow {
+                flow.received.add(messages);
+            }
         }
         Ok(http_body::Frame::data(data))
     }

@@ -1,3 +1,5 @@
+//! Serves one HTTP/2 connection and all of its calls in a single task.
+
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::{Context, Poll};
@@ -103,6 +105,9 @@ where
                 None => return Poll::Ready(()),
             }
         }
+
+        // A finished call has queued its response, which h2 writes when the connection is polled again. So the
+        // flush waits for a round in which no call has finished.
         let mut ended = false;
         while let Poll::Ready(Some(())) = calls.poll_next_unpin(cx) {
             ended = true;

@@ -1,3 +1,5 @@
+//! The gRPC message framing: decodes requests, counts messages and enforces their size limit.
+
 use std::future::poll_fn;
 use std::task::{Context, Poll, ready};
 

@@ -1,3 +1,5 @@
+//! Sends gRPC responses on an HTTP/2 stream: headers, messages and status trailers.
+
 use std::future::poll_fn;
 
 use bytes::{Bytes, BytesMut};
@@ -72,6 +74,7 @@ fn response_head() -> Response<()> {
 pub(super) fn trailers(status: &Status) -> HeaderMap {
     let mut trailers = HeaderMap::new();
     if status.add_header(&mut trailers).is_err() {
+        // The status cannot be encoded as headers, so report the code `Internal` instead.
         trailers.insert(GRPC_STATUS, HeaderValue::from_static("13"));
     }
     trailers

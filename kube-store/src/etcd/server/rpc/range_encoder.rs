@@ -1,3 +1,5 @@
+//! Encodes Range responses incrementally, so that a large one is not copied into memory as a whole.
+
 use bytes::BytesMut;
 use prost::Message;
 use prost::encoding::message;

@@ -91,14 +91,17 @@ fn send_response<M: Message>(respond: &mut H2Responder, result: Result<M, Status
     match result {
         Ok(message) => {
             // Ignore a failure to send the response: the client may have disconnected.
-            let _ = ResponseSender::begin(respond).and_then(|mut output| {
-                output.send_now(encode_grpc_message(&message))?;
-                output.end(Ok(()));
-                Ok::<_, ClientDisconnectedError>(())
-            });
+            let _ = send_message(respond, &message);
         }
         Err(status) => send_error(respond, &status),
     }
+}
+
+fn send_message(respond: &mut H2Responder, message: &impl Message) -> Result<(), ClientDisconnectedError> {
+    let mut output = ResponseSender::begin(respond)?;
+    output.send_now(encode_grpc_message(message))?;
+    output.end(Ok(()));
+    Ok(())
 }
 
 /// Encodes a message with its gRPC prefix.

@@ -8,6 +8,7 @@ use prost::encoding::{encode_varint, encoded_len_varint, message};
 
 use super::super::convert;
 use super::super::group::ResponseHeaderFields;
+use super::super::rpc::GRPC_PREFIX_LEN;
 use super::subscription::SubscribedWatch;
 use crate::etcd::r#gen::etcdserverpb as pb;
 use crate::{Revision, WatchResponse};
@@ -43,7 +44,9 @@ impl WatchEventBatch {
         let events: Vec<_> = events.into_iter().map(convert::event).collect();
         let ends = event_end_offsets(&events);
         let mut encoded = BytesMut::with_capacity(ends.last().copied().unwrap_or(0));
-        events.iter().for_each(|event| message::encode(EVENTS, event, &mut encoded));
+        for event in &events {
+            message::encode(EVENTS, event, &mut encoded);
+        }
         Self { revision, events: MaybeEncodedEvents::Encoded(encoded.freeze()), ends }
     }
 
@@ -114,18 +117,21 @@ impl WatchEventBatch {
 
 /// Returns the end offset of each event in the encoded form.
 fn event_end_offsets(events: &[pb::Event]) -> Box<[usize]> {
-    let end = |end: &mut usize, event| {
-        *end += message::encoded_len(EVENTS, event);
-        Some(*end)
-    };
-    events.iter().scan(0, end).collect()
+    let mut offsets = Vec::with_capacity(events.len());
+    let mut end = 0;
+    for event in events {
+        end += message::encoded_len(EVENTS, event);
+        offsets.push(end);
+    }
+    offsets.into_boxed_slice()
 }
 
 /// The progress of sending one batch of events to one watch.
 #[derive(Debug)]
 pub(super) struct EventSendCursor {
-    /// The index of the next event to send. `end` is the end index of the response being written.
+    /// The index of the next event to send.
     next: usize,
+    /// The index after the last event of the response being written.
     end: usize,
 }
 
@@ -153,7 +159,8 @@ impl EventSendCursor {
         entry: &WatchEventBatch,
         header: &[u8],
         to: &SubscribedWatch,
-        (buffer, buffer_limit): (&mut BytesMut, usize),
+        buffer: &mut BytesMut,
+        buffer_limit: usize,
         mut on_response: impl FnMut(),
     ) -> bool {
         while self.next < entry.ends.len() {
@@ -205,7 +212,7 @@ fn put_prefix(buffer: &mut BytesMut, length: usize) {
     /// The maximum buffer capacity reserved before encoding a response, in bytes. A larger response is
     /// written in chunks.
     const MAX_RESERVE: usize = 128 << 10;
-    buffer.reserve(5 + length.min(MAX_RESERVE));
+    buffer.reserve(GRPC_PREFIX_LEN + length.min(MAX_RESERVE));
     buffer.put_u8(0);
     buffer.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
 }
@@ -243,7 +250,7 @@ mod tests {
         let mut begun = 0;
         loop {
             let mut buffer = BytesMut::new();
-            let done = cursor.encode(entry, &field, to, (&mut buffer, buffer_limit), || begun += 1);
+            let done = cursor.encode(entry, &field, to, &mut buffer, buffer_limit, || begun += 1);
             stream.extend_from_slice(&buffer);
             if done {
                 break;
@@ -301,7 +308,9 @@ mod tests {
             .map(|revision| {
                 let mut response = response(&[1, 2]);
                 response.revision = revision;
-                response.events.iter_mut().for_each(|event| event.kv.mod_revision = revision);
+                for event in &mut response.events {
+                    event.kv.mod_revision = revision;
+                }
                 response
             })
             .collect();

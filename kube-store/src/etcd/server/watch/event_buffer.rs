@@ -71,8 +71,10 @@ impl SharedEventBuffers {
     /// Returns the shared event buffer for these watch parameters, unless its store watch has ended.
     pub(super) fn find(&self, params: &WatchParams) -> Option<Arc<WatchEventBuffer>> {
         let feed = self.0.lock().get(params)?.upgrade()?;
-        let ended = feed.state.lock().ended.is_some();
-        (!ended).then_some(feed)
+        if feed.state.lock().ended.is_some() {
+            return None;
+        }
+        Some(feed)
     }
 
     /// Registers a shared event buffer, and prunes dropped buffers when the map is full.
@@ -150,9 +152,12 @@ impl WatchSessionWaker {
 pub(super) enum EventBufferReadResult {
     /// The next batch of events after the reader's revision.
     Entry(Arc<WatchEventBatch>),
-    /// The reader has caught up to this revision. The second field is the number of progress notifications
-    /// received.
-    CaughtUp(Revision, u64),
+    /// The reader has caught up to the revision `position`.
+    CaughtUp {
+        position: Revision,
+        /// The number of progress notifications received.
+        progress_count: u64,
+    },
     /// The reader's next events have already been evicted from the ring buffer.
     Evicted,
     /// The store watch has ended with this error.
@@ -228,17 +233,23 @@ impl WatchEventBuffer {
     /// has ended.
     fn push_batch(&self, batch: WatchResponseBatch) -> bool {
         let WatchResponseBatch { responses, end } = batch;
-        let entry = match (self.is_shared, responses.len()) {
-            (_, 0) => None,
-            (true, _) => responses.into_iter().next().map(WatchEventBatch::encoded),
-            (false, _) => Some(WatchEventBatch::merged(responses)),
+        let entry = if responses.is_empty() {
+            None
+        } else if self.is_shared {
+            // A shared buffer reads one revision at a time, so this is the only response.
+            responses.into_iter().next().map(WatchEventBatch::encoded)
+        } else {
+            Some(WatchEventBatch::merged(responses))
         };
+
         let mut state = self.state.lock();
         if self.is_shared && state.is_delivered() {
             state.truncate(DELIVERED_LIMITS);
         }
 
-        entry.into_iter().for_each(|entry| state.push(entry));
+        if let Some(entry) = entry {
+            state.push(entry);
+        }
         match &end {
             WatchBatchEndReason::Drained | WatchBatchEndReason::LimitReached => {}
             // Count every progress notification, even if it does not advance the revision.
@@ -318,7 +329,7 @@ impl WatchEventBuffer {
         if let Some(reader) = state.readers.get_mut(&reader) {
             reader.woken = false;
         }
-        EventBufferReadResult::CaughtUp(state.position, state.progress_count)
+        EventBufferReadResult::CaughtUp { position: state.position, progress_count: state.progress_count }
     }
 }
 
@@ -407,24 +418,25 @@ impl WatchResponseBatch {
     ) -> Self {
         let mut responses = Vec::new();
         let mut bytes = 0;
-        let mut next = Some(first);
+        let mut next = first;
         let end = loop {
-            match next {
-                None => break WatchBatchEndReason::Drained,
-                Some(Some(Ok(report))) if report.events.is_empty() => {
-                    break WatchBatchEndReason::Progress(report.revision);
-                }
-                Some(Some(Ok(response))) => {
-                    bytes += response.events.iter().map(event_size).sum::<usize>();
-                    responses.push(response);
-                }
-                Some(Some(Err(error))) => break WatchBatchEndReason::Closed(error),
-                Some(None) => break WatchBatchEndReason::Closed(Error::closed()),
+            let response = match next {
+                Some(Ok(response)) => response,
+                Some(Err(error)) => break WatchBatchEndReason::Closed(error),
+                None => break WatchBatchEndReason::Closed(Error::closed()),
+            };
+            if response.events.is_empty() {
+                break WatchBatchEndReason::Progress(response.revision);
             }
+
+            bytes += response.events.iter().map(event_size).sum::<usize>();
+            responses.push(response);
             if bytes >= limits.bytes || responses.len() >= limits.entries {
                 break WatchBatchEndReason::LimitReached;
             }
-            next = stream.next().now_or_never();
+
+            let Some(ready) = stream.next().now_or_never() else { break WatchBatchEndReason::Drained };
+            next = ready;
         };
         Self { responses, end }
     }
@@ -446,15 +458,15 @@ async fn run_feed(feed: Weak<WatchEventBuffer>, mut stream: WatchStream) {
                 stream.next().await
             }
         };
+
         let Some(feed) = feed.upgrade() else { return };
-        let batch = WatchResponseBatch::take(
-            &mut stream,
-            first,
-            if feed.is_shared { SINGLE_REVISION } else { CATCH_UP_BATCH_LIMITS },
-        );
-        if feed.push_batch(batch) {
+        let limits = if feed.is_shared { SINGLE_REVISION } else { CATCH_UP_BATCH_LIMITS };
+        let batch = WatchResponseBatch::take(&mut stream, first, limits);
+        let has_ended = feed.push_batch(batch);
+        if has_ended {
             return;
         }
+
         // Hold only a weak reference while waiting for room in the event buffer, so that the buffer can be
         // dropped meanwhile.
         let room = feed.room.clone();

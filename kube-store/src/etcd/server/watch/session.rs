@@ -188,10 +188,14 @@ impl<'a> WatchSession<'a> {
         if let Some(reason) = rejection_reason(&create, &self.watches) {
             return self.reject_watch(NO_WATCH, reason).await;
         }
+
         let id = if create.watch_id == 0 { self.next_free_id() } else { create.watch_id };
         let max_bytes = if create.fragment { self.server.config.max_message_bytes() } else { usize::MAX };
         let request = convert::watch_request(create);
         let start = self.select_feed(&request).await;
+
+        // As in etcd, a watch from a compacted revision is first confirmed and then cancelled. Any other watch
+        // that cannot start is treated the same.
         let now = match &start {
             Ok(start) => start.now,
             Err(_) => self.revision().await,
@@ -287,30 +291,40 @@ impl<'a> WatchSession<'a> {
 
     async fn cancel(&mut self, id: i64) {
         let Some(key) = self.watches.remove(&id) else { return };
-        self.watcher_gauge.add(if key.is_some() { -1 } else { 0 });
+        // A watch that has already ended left the gauge at that point.
+        if key.is_some() {
+            self.watcher_gauge.add(-1);
+        }
+
         let revision = self.revision().await;
         let header = self.header_fields().header(revision);
         self.push_response(&pb::WatchResponse {
             header,
             ..canceled_response(self.header_fields(), id, None)
         });
-        if let Some(key) = key
-            && self.subscriptions.get_mut(&key).is_some_and(|subscription| subscription.remove(id))
-        {
+
+        let Some(key) = key else { return };
+        let Some(subscription) = self.subscriptions.get_mut(&key) else { return };
+        let is_empty = subscription.remove(id);
+        if is_empty {
             self.subscriptions.remove(&key);
+            // A pending progress request must not go on waiting for this subscription.
             self.record_progress(key, revision, None);
         }
     }
 
     async fn handle_progress_request(&mut self) {
         let requested_at = self.revision().await;
+
         // Subscriptions that read the same store watch share one progress request.
         let mut feeds = HashMap::new();
         let mut waiting = HashMap::new();
         for (key, subscription) in &self.subscriptions {
             let feed = subscription.feed();
-            waiting.insert(*key, *feeds.entry(Arc::as_ptr(feed)).or_insert_with(|| feed.request_progress()));
+            let awaited = *feeds.entry(Arc::as_ptr(feed)).or_insert_with(|| feed.request_progress());
+            waiting.insert(*key, awaited);
         }
+
         if waiting.is_empty() {
             return self.push_response(&stream_progress_response(self.header_fields(), requested_at));
         }
@@ -380,8 +394,11 @@ fn rejection_reason(
     if !matches!(end, [] | [0]) && key >= end {
         return Some("mvcc: watcher range is empty");
     }
-    let taken = create.watch_id != 0 && watches.contains_key(&create.watch_id);
-    taken.then_some("mvcc: duplicate watch ID provided on the WatchStream")
+    // A watch ID of 0 asks the server to choose one.
+    if create.watch_id != 0 && watches.contains_key(&create.watch_id) {
+        return Some("mvcc: duplicate watch ID provided on the WatchStream");
+    }
+    None
 }
 
 /// Builds a progress notification for all watches of a stream.

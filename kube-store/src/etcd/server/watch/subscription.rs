@@ -109,7 +109,8 @@ impl WatchSubscription {
     fn update_slow_gauge(&mut self) {
         let members = i64::try_from(self.watches.len()).unwrap_or(i64::MAX);
         let slow = if self.feed.is_behind() { members } else { 0 };
-        self.metrics.slow_watchers.add(slow - std::mem::replace(&mut self.slow, slow));
+        self.metrics.slow_watchers.add(slow - self.slow);
+        self.slow = slow;
     }
 
     /// Removes a watch and returns whether the subscription is empty.
@@ -152,14 +153,14 @@ impl WatchSubscription {
                     let header = encode::header(group.header_fields(), entry.revision);
                     self.current = Some(PartiallySentEventBatch { entry, header, done: 0, cursor: None });
                 }
-                EventBufferReadResult::CaughtUp(position, reports) => {
+                EventBufferReadResult::CaughtUp { position, progress_count } => {
+                    let has_new_progress = self.progress_count.is_some_and(|seen| seen != progress_count);
                     self.position = position;
-                    let has_new_progress =
-                        self.progress_count.replace(reports).is_some_and(|seen| seen != reports);
+                    self.progress_count = Some(progress_count);
                     if has_new_progress && !progress_pending && self.params.progress_notify {
                         self.notify_progress(group, buffer);
                     }
-                    return SendStopReason::CaughtUp(reports);
+                    return SendStopReason::CaughtUp(progress_count);
                 }
                 EventBufferReadResult::Evicted => return SendStopReason::Evicted,
                 EventBufferReadResult::Ended(error) => return SendStopReason::Ended(error),
@@ -178,7 +179,7 @@ impl WatchSubscription {
             let watch_cursor = cursor.get_or_insert_with(|| EventSendCursor::new(entry, watch.from));
             let left = watch_cursor.remaining(entry);
             let finished =
-                watch_cursor.encode(entry, header, watch, (buffer, buffer_limit), || self.responses += 1);
+                watch_cursor.encode(entry, header, watch, buffer, buffer_limit, || self.responses += 1);
             self.events += left - watch_cursor.remaining(entry);
             if !finished {
                 return Some(if watch_cursor.is_mid_response() {

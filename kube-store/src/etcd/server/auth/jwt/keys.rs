@@ -32,28 +32,39 @@ impl JwtKeys {
         public: Option<&[u8]>,
     ) -> Result<Self, TokenKeyError> {
         // An empty key file counts as no key, as in etcd.
-        let [private, public] = [private, public].map(|key| key.filter(|key| !key.is_empty()));
+        let private = private.filter(|key| !key.is_empty());
+        let public = public.filter(|key| !key.is_empty());
+
         let algorithm = match name {
             "HS256" => hmac::HMAC_SHA256,
             "HS384" => hmac::HMAC_SHA384,
             "HS512" => hmac::HMAC_SHA512,
             _ => return Self::asymmetric(name, private, public),
         };
-        Ok(Self::Hmac(hmac::Key::new(algorithm, private.ok_or(TokenKeyError::Missing)?)))
+        let secret = private.ok_or(TokenKeyError::Missing)?;
+        Ok(Self::Hmac(hmac::Key::new(algorithm, secret)))
     }
 
     fn asymmetric(name: &str, private: Option<&[u8]>, public: Option<&[u8]>) -> Result<Self, TokenKeyError> {
-        let method = ASYMMETRIC_METHODS.into_iter().find(|method| *method == name);
-        let method = method.ok_or_else(|| TokenKeyError::Method(name.to_owned()))?;
-        let invalid_key = || TokenKeyError::Private(name.to_owned());
-        let (private, derived) =
-            private.map(|pem| key_pair(method, pem).ok_or_else(invalid_key)).transpose()?.unzip();
-        let invalid_key = || TokenKeyError::Public(name.to_owned());
-        let given = public.map(|pem| public_key(method, pem).ok_or_else(invalid_key)).transpose()?;
-        if derived.as_ref().zip(given.as_ref()).is_some_and(|(derived, given)| derived != given) {
-            return Err(TokenKeyError::Mismatch);
+        let Some(method) = ASYMMETRIC_METHODS.into_iter().find(|method| *method == name) else {
+            return Err(TokenKeyError::Method(name.to_owned()));
+        };
+
+        let pair = match private {
+            Some(pem) => Some(key_pair(method, pem).ok_or_else(|| TokenKeyError::Private(name.to_owned()))?),
+            None => None,
+        };
+        let given = match public {
+            Some(pem) => Some(public_key(method, pem).ok_or_else(|| TokenKeyError::Public(name.to_owned()))?),
+            None => None,
+        };
+
+        match (pair, given) {
+            (Some((_, derived)), Some(given)) if derived != given => Err(TokenKeyError::Mismatch),
+            (Some((private, public)), _) => Ok(Self::Asymmetric { method, private: Some(private), public }),
+            (None, Some(public)) => Ok(Self::Asymmetric { method, private: None, public }),
+            (None, None) => Err(TokenKeyError::Missing),
         }
-        Ok(Self::Asymmetric { method, private, public: derived.or(given).ok_or(TokenKeyError::Missing)? })
     }
 
     /// Signs `text`. Returns `None` without a private key.
@@ -85,19 +96,28 @@ fn public_key(method: &str, pem: &[u8]) -> Option<VerifyingKey> {
     if let Ok(info) = SubjectPublicKeyInfoDer::from_pem_slice(pem) {
         return key_for_method(method, &info);
     }
-    let certificate = CertificateDer::from_pem_slice(pem).ok()?;
-    key_for_method(method, X509Certificate::from_der(&certificate).ok()?.1.public_key().raw)
+    let der = CertificateDer::from_pem_slice(pem).ok()?;
+    let (_, certificate) = X509Certificate::from_der(&der).ok()?;
+    key_for_method(method, certificate.public_key().raw)
 }
 
+/// Parses a DER `SubjectPublicKeyInfo`, if it suits the signing method.
 fn key_for_method(method: &str, der: &[u8]) -> Option<VerifyingKey> {
+    const P256_POINT_LEN: usize = 65;
+    const P384_POINT_LEN: usize = 97;
+
     let (_, info) = SubjectPublicKeyInfo::from_der(der).ok()?;
-    let point = &info.subject_public_key.data;
-    // The length of the uncompressed point selects the curve, so that a key need not name its curve.
-    let key = match point.len() {
-        _ if info.algorithm.algorithm != OID_KEY_TYPE_EC_PUBLIC_KEY => VerifyingKey::from_der(der)?,
-        65 => VerifyingKey::Ec(EcdsaCurve::P256, point.to_vec()),
-        97 => VerifyingKey::Ec(EcdsaCurve::P384, point.to_vec()),
-        _ => return None,
+    let key = if info.algorithm.algorithm == OID_KEY_TYPE_EC_PUBLIC_KEY {
+        // The length of the uncompressed point selects the curve, so that a key need not name its curve.
+        let point = &info.subject_public_key.data;
+        let curve = match point.len() {
+            P256_POINT_LEN => EcdsaCurve::P256,
+            P384_POINT_LEN => EcdsaCurve::P384,
+            _ => return None,
+        };
+        VerifyingKey::Ec(curve, point.to_vec())
+    } else {
+        VerifyingKey::from_der(der)?
     };
     key.supports(method).then_some(key)
 }

@@ -107,15 +107,20 @@ fn decode_json_part(part: &str) -> Option<Map<String, Value>> {
     serde_json::from_slice(&BASE64.decode(part).ok()?).ok()
 }
 
-/// Validates `exp`, `nbf` and `iat`. A claim that is absent or 0 is ignored, but one that is not a number is
-/// invalid.
+/// Validates `exp`, `nbf` and `iat`.
 fn are_time_claims_valid(claims: &Map<String, Value>, now: u64) -> bool {
-    let check = |name: &str, ok: fn(f64, f64) -> bool| match claims.get(name).map(Value::as_f64) {
-        None | Some(Some(0.0)) => true,
-        Some(time) => time.is_some_and(|time| ok(now as f64, time.trunc())),
-    };
-    let since = |now, time| now >= time;
-    check("exp", |now, time| now < time) && check("nbf", since) && check("iat", since)
+    let now = now as f64;
+    is_time_claim_valid(claims.get("exp"), |expiry| now < expiry)
+        && is_time_claim_valid(claims.get("nbf"), |not_before| now >= not_before)
+        && is_time_claim_valid(claims.get("iat"), |issued_at| now >= issued_at)
+}
+
+/// Checks a claim's whole seconds. A claim that is absent or 0 is ignored, but one that is not a number is
+/// invalid.
+fn is_time_claim_valid(claim: Option<&Value>, check: impl FnOnce(f64) -> bool) -> bool {
+    let Some(claim) = claim else { return true };
+    let Some(time) = claim.as_f64() else { return false };
+    time == 0.0 || check(time.trunc())
 }
 
 impl std::fmt::Debug for JsonWebTokens {
