@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use crate::{
     Capacity, Error, Result,
-    host::availability::{Availability, SignalObservations},
+    host::availability::{Availability, PerSignal, Signal, SignalObservations},
     pod::quantity,
 };
 
@@ -67,21 +67,10 @@ impl fmt::Display for Threshold {
 /// An eviction threshold that is met.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct MetEvictionThreshold {
-    /// The index of the threshold's signal in [`SIGNALS`].
-    pub(crate) signal: usize,
+    pub(crate) signal: Signal,
     pub(crate) minimum: u64,
     pub(crate) available: u64,
 }
-
-/// The names of the eviction signals, in the order of [`EvictionHard::thresholds`].
-pub(crate) const SIGNALS: [&str; 6] = [
-    "memory.available",
-    "nodefs.available",
-    "nodefs.inodesFree",
-    "imagefs.available",
-    "imagefs.inodesFree",
-    "pid.available",
-];
 
 /// Hard eviction thresholds. Below them the node reports `MemoryPressure`, `DiskPressure` or `PIDPressure`,
 /// which keeps new pods away, and evicts pods until enough is available again.
@@ -102,39 +91,44 @@ pub(crate) const SIGNALS: [&str; 6] = [
 /// [`ImageUsage::image_fs`](crate::seam::ImageUsage::image_fs).
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct EvictionHard {
-    thresholds: [Option<Threshold>; 6],
+    thresholds: PerSignal<Option<Threshold>>,
 }
 
 impl Default for EvictionHard {
     fn default() -> Self {
-        use Threshold::{Amount, Share};
-        let memory = Some(Amount(100 << 20));
-        let inodes = Some(Share(0.05));
-        let nodefs = Some(Share(0.10));
-        let imagefs = Some(Share(0.15));
-        let pids = Some(Share(0.10));
-        Self { thresholds: [memory, nodefs, inodes, imagefs, inodes, pids] }
+        let thresholds = PerSignal {
+            memory: Some(Threshold::Amount(100 << 20)),
+            node_fs_bytes: Some(Threshold::Share(0.10)),
+            node_fs_inodes: Some(Threshold::Share(0.05)),
+            image_fs_bytes: Some(Threshold::Share(0.15)),
+            image_fs_inodes: Some(Threshold::Share(0.05)),
+            pids: Some(Threshold::Share(0.10)),
+        };
+        Self { thresholds }
     }
 }
 
 impl EvictionHard {
-    const NONE: Self = Self { thresholds: [None; 6] };
+    const NONE: Self = Self { thresholds: PerSignal::all(None) };
 
     /// Returns the thresholds in the form of a `KubeletConfiguration`'s `evictionHard` map.
     #[must_use]
     pub fn by_signal(&self) -> BTreeMap<&'static str, String> {
-        SIGNALS
-            .into_iter()
-            .zip(self.thresholds)
-            .filter_map(|(signal, threshold)| Some((signal, threshold?.to_string())))
-            .collect()
+        let mut by_signal = BTreeMap::new();
+        for signal in Signal::ALL {
+            if let Some(threshold) = self.thresholds[signal] {
+                by_signal.insert(signal.name(), threshold.to_string());
+            }
+        }
+        by_signal
     }
 
     /// Returns the free bytes that the thresholds require on a filesystem of this `size` that holds pods and
     /// images, or `None` if `free` is enough.
     #[must_use]
     pub fn disk_shortage(&self, free: u64, size: u64) -> Option<u64> {
-        let [_, nodefs, _, imagefs, ..] = self.thresholds;
+        let nodefs = self.thresholds.node_fs_bytes;
+        let imagefs = self.thresholds.image_fs_bytes;
         let observed = Availability { available: free, capacity: size };
 
         let nodefs_minimum = nodefs.and_then(|threshold| threshold.violated_minimum(observed));
@@ -144,7 +138,8 @@ impl EvictionHard {
 
     /// Returns the memory and disk space that the thresholds require to stay free.
     pub(crate) fn reserved_capacity(&self, capacity: Capacity) -> Capacity {
-        let [memory, nodefs, ..] = self.thresholds;
+        let memory = self.thresholds.memory;
+        let nodefs = self.thresholds.node_fs_bytes;
         Capacity {
             cpu_millis: 0,
             memory_bytes: memory.map_or(0, |minimum| minimum.amount_of(capacity.memory_bytes as f64) as i64),
@@ -155,11 +150,11 @@ impl EvictionHard {
     /// Returns the hard eviction thresholds that the observed signals meet.
     pub(crate) fn thresholds_met(&self, observed: &SignalObservations) -> Vec<MetEvictionThreshold> {
         let mut met = Vec::new();
-        for (signal, (threshold, observed)) in self.thresholds.iter().zip(observed).enumerate() {
-            if let Some(threshold) = threshold
-                && let Some(minimum) = threshold.violated_minimum(*observed)
+        for signal in Signal::ALL {
+            if let Some(threshold) = self.thresholds[signal]
+                && let Some(minimum) = threshold.violated_minimum(observed[signal])
             {
-                met.push(MetEvictionThreshold { signal, minimum, available: observed.available });
+                met.push(MetEvictionThreshold { signal, minimum, available: observed[signal].available });
             }
         }
         met
@@ -177,12 +172,12 @@ impl EvictionHard {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct EvictionSoft {
     thresholds: EvictionHard,
-    grace_periods: [Duration; 6],
+    grace_periods: PerSignal<Duration>,
 }
 
 impl Default for EvictionSoft {
     fn default() -> Self {
-        Self { thresholds: EvictionHard::NONE, grace_periods: [Duration::ZERO; 6] }
+        Self { thresholds: EvictionHard::NONE, grace_periods: PerSignal::all(Duration::ZERO) }
     }
 }
 
@@ -194,22 +189,19 @@ impl EvictionSoft {
     /// Returns `Invalid` naming the part that cannot be parsed, or the threshold that has no grace period.
     pub fn new(thresholds: &str, grace_periods: &str) -> Result<Self> {
         let thresholds: EvictionHard = thresholds.parse()?;
+        let configured = parse_grace_periods(grace_periods)?;
 
-        let mut periods = [None; 6];
-        for entry in entries(grace_periods) {
-            let (signal, period) = parse_grace_period(entry).ok_or_else(|| {
-                Error::Invalid(format!("eviction grace period {entry:?}: needs the form SIGNAL=TIME"))
-            })?;
-            periods[signal] = Some(period);
-        }
-
-        for (signal, name) in SIGNALS.iter().enumerate() {
-            if thresholds.thresholds[signal].is_some() && periods[signal].is_none() {
+        let mut grace_periods = PerSignal::all(Duration::ZERO);
+        for signal in Signal::ALL {
+            if let Some(period) = configured[signal] {
+                grace_periods[signal] = period;
+            } else if thresholds.thresholds[signal].is_some() {
+                let name = signal.name();
                 let text = format!("grace period must be specified for the soft eviction threshold {name}");
                 return Err(Error::Invalid(text));
             }
         }
-        Ok(Self { thresholds, grace_periods: periods.map(Option::unwrap_or_default) })
+        Ok(Self { thresholds, grace_periods })
     }
 
     /// Returns the soft eviction thresholds that the observed signals meet, each with its grace period.
@@ -225,42 +217,59 @@ impl EvictionSoft {
     }
 }
 
-/// Splits a list of settings by signal. As upstream, those of `containerfs` are ignored: that filesystem has the
-/// thresholds of the one that it is part of.
+/// Splits a comma-separated list of settings.
 fn entries(list: &str) -> impl Iterator<Item = &str> {
-    list.split(',').filter(|entry| {
-        let signal = entry.split(['<', '=']).next();
-        let is_ignored = matches!(signal, Some("containerfs.available" | "containerfs.inodesFree"));
-        if is_ignored {
+    list.split(',').filter(|entry| !entry.is_empty())
+}
+
+/// Returns whether a setting is for `containerfs`. As upstream, those are ignored: that filesystem has the
+/// thresholds of the one that it is part of.
+fn is_for_containerfs(entry: &str) -> bool {
+    let signal = entry.split(['<', '=']).next();
+    matches!(signal, Some("containerfs.available" | "containerfs.inodesFree"))
+}
+
+fn parse_grace_periods(list: &str) -> Result<PerSignal<Option<Duration>>> {
+    let mut periods = PerSignal::all(None);
+    for entry in entries(list) {
+        if is_for_containerfs(entry) {
             tracing::warn!(%entry, "ignoring an eviction setting for containerfs");
+            continue;
         }
-        !entry.is_empty() && !is_ignored
-    })
+
+        let (signal, period) = parse_grace_period(entry).ok_or_else(|| {
+            Error::Invalid(format!("eviction grace period {entry:?}: needs the form SIGNAL=TIME"))
+        })?;
+        periods[signal] = Some(period);
+    }
+    Ok(periods)
 }
 
-fn signal_index(name: &str) -> Option<usize> {
-    SIGNALS.iter().position(|known| *known == name)
-}
-
-/// Parses `SIGNAL=TIME` into the signal's index and its grace period.
-fn parse_grace_period(entry: &str) -> Option<(usize, Duration)> {
+/// Parses `SIGNAL=TIME`.
+fn parse_grace_period(entry: &str) -> Option<(Signal, Duration)> {
     let (name, period) = entry.split_once('=')?;
     let period = kube_api_values::duration::parse_unsigned(period).ok()?;
-    Some((signal_index(name)?, period))
+    Some((Signal::from_name(name)?, period))
 }
 
 impl FromStr for EvictionHard {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        let mut thresholds = [None; 6];
+        let mut thresholds = PerSignal::all(None);
         for entry in entries(text) {
+            if is_for_containerfs(entry) {
+                tracing::warn!(%entry, "ignoring an eviction setting for containerfs");
+                continue;
+            }
+
             let invalid = |reason: &str| Error::Invalid(format!("eviction threshold {entry:?}: {reason}"));
             let Some((name, value)) = entry.split_once('<') else {
                 return Err(invalid("needs the form SIGNAL<VALUE"));
             };
-            let Some(signal) = signal_index(name) else {
-                return Err(invalid(&format!("knows the signals {}", SIGNALS.join(", "))));
+            let Some(signal) = Signal::from_name(name) else {
+                let known = Signal::ALL.map(Signal::name).join(", ");
+                return Err(invalid(&format!("knows the signals {known}")));
             };
             let Some(threshold) = Threshold::parse(value) else {
                 return Err(invalid("needs a quantity or a percentage from 0% to 100%"));
@@ -295,30 +304,27 @@ mod tests {
     fn eviction_threshold_is_met_only_below_its_value() {
         let rules: EvictionHard =
             "memory.available<1Ki,nodefs.available<50%,pid.available<10".parse().expect("valid");
-        let observed = |memory, disk, pids| {
-            let free = [memory, disk, 0, disk, 0, pids];
-            free.map(|free| Availability { available: free, capacity: 2000 })
+        let free = |available| Availability { available, capacity: 2000 };
+        let observed = |memory, disk, pids| PerSignal {
+            memory: free(memory),
+            node_fs_bytes: free(disk),
+            image_fs_bytes: free(disk),
+            pids: free(pids),
+            ..PerSignal::all(free(0))
         };
         assert_eq!(rules.thresholds_met(&observed(1024, 1000, 10)), []);
         let crossed = |signal, minimum| MetEvictionThreshold { signal, minimum, available: minimum - 1 };
-        let expected = [crossed(0, 1024), crossed(1, 1000), crossed(5, 10)];
+        let expected =
+            [crossed(Signal::Memory, 1024), crossed(Signal::NodeFsBytes, 1000), crossed(Signal::Pids, 10)];
         assert_eq!(rules.thresholds_met(&observed(1023, 999, 9)), expected);
     }
 
     #[test]
     fn filesystem_without_inodes_has_no_inode_pressure() {
         let none = Availability { available: 0, capacity: 0 };
-        assert_eq!(
-            EvictionHard::default().thresholds_met(&[
-                FULLY_AVAILABLE,
-                FULLY_AVAILABLE,
-                none,
-                FULLY_AVAILABLE,
-                none,
-                FULLY_AVAILABLE
-            ]),
-            []
-        );
+        let observed =
+            PerSignal { node_fs_inodes: none, image_fs_inodes: none, ..PerSignal::all(FULLY_AVAILABLE) };
+        assert_eq!(EvictionHard::default().thresholds_met(&observed), []);
     }
 
     #[test]
@@ -327,10 +333,11 @@ mod tests {
             "pid.available<10,memory.available<1Ki",
             "memory.available=1m30s,pid.available=5s",
         );
-        let crossed =
-            soft.expect("valid").thresholds_met(&[Availability { available: 1, capacity: 2000 }; 6]);
+        let crossed = soft
+            .expect("valid")
+            .thresholds_met(&PerSignal::all(Availability { available: 1, capacity: 2000 }));
         let found: Vec<_> = crossed.iter().map(|(met, periods)| (met.signal, periods.as_secs())).collect();
-        assert_eq!(found, [(0, 90), (5, 5)]);
+        assert_eq!(found, [(Signal::Memory, 90), (Signal::Pids, 5)]);
         for (thresholds, times) in
             [("pid.available<10", ""), ("", "pid=5s"), ("", "pid.available=x"), ("x", "")]
         {

@@ -1,6 +1,7 @@
 //! Measures how much memory, disk space and PIDs the host has left.
 
 use std::{
+    ops::{Index, IndexMut},
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     time::Duration,
@@ -12,8 +13,99 @@ use crate::seam::{ImageService, ImageUsage};
 /// The timeout for querying the image filesystem, so that a hung runtime does not delay the other eviction signals.
 const IMAGE_FS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The observed value of each eviction signal, in the order of [`SIGNALS`](crate::config::eviction::SIGNALS).
-pub(crate) type SignalObservations = [Availability; 6];
+/// An eviction signal: a resource of the node that can have an eviction threshold.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Signal {
+    Memory,
+    NodeFsBytes,
+    NodeFsInodes,
+    ImageFsBytes,
+    ImageFsInodes,
+    Pids,
+}
+
+impl Signal {
+    pub(crate) const ALL: [Self; 6] = [
+        Self::Memory,
+        Self::NodeFsBytes,
+        Self::NodeFsInodes,
+        Self::ImageFsBytes,
+        Self::ImageFsInodes,
+        Self::Pids,
+    ];
+
+    /// Returns the signal's name in the kubelet's configuration and metrics.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Memory => "memory.available",
+            Self::NodeFsBytes => "nodefs.available",
+            Self::NodeFsInodes => "nodefs.inodesFree",
+            Self::ImageFsBytes => "imagefs.available",
+            Self::ImageFsInodes => "imagefs.inodesFree",
+            Self::Pids => "pid.available",
+        }
+    }
+
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|signal| signal.name() == name)
+    }
+}
+
+/// A value for each eviction [`Signal`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct PerSignal<T> {
+    pub(crate) memory: T,
+    pub(crate) node_fs_bytes: T,
+    pub(crate) node_fs_inodes: T,
+    pub(crate) image_fs_bytes: T,
+    pub(crate) image_fs_inodes: T,
+    pub(crate) pids: T,
+}
+
+impl<T: Copy> PerSignal<T> {
+    /// Gives every signal the same value.
+    pub(crate) const fn all(value: T) -> Self {
+        Self {
+            memory: value,
+            node_fs_bytes: value,
+            node_fs_inodes: value,
+            image_fs_bytes: value,
+            image_fs_inodes: value,
+            pids: value,
+        }
+    }
+}
+
+impl<T> Index<Signal> for PerSignal<T> {
+    type Output = T;
+
+    fn index(&self, signal: Signal) -> &T {
+        match signal {
+            Signal::Memory => &self.memory,
+            Signal::NodeFsBytes => &self.node_fs_bytes,
+            Signal::NodeFsInodes => &self.node_fs_inodes,
+            Signal::ImageFsBytes => &self.image_fs_bytes,
+            Signal::ImageFsInodes => &self.image_fs_inodes,
+            Signal::Pids => &self.pids,
+        }
+    }
+}
+
+impl<T> IndexMut<Signal> for PerSignal<T> {
+    fn index_mut(&mut self, signal: Signal) -> &mut T {
+        match signal {
+            Signal::Memory => &mut self.memory,
+            Signal::NodeFsBytes => &mut self.node_fs_bytes,
+            Signal::NodeFsInodes => &mut self.node_fs_inodes,
+            Signal::ImageFsBytes => &mut self.image_fs_bytes,
+            Signal::ImageFsInodes => &mut self.image_fs_inodes,
+            Signal::Pids => &mut self.pids,
+        }
+    }
+}
+
+/// The observed value of each eviction signal.
+pub(crate) type SignalObservations = PerSignal<Availability>;
 
 /// The available amount and total capacity of a resource.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -91,7 +183,13 @@ fn measure_disks(root: &Path, image_fs: Option<&Path>) -> SignalObservations {
         Some(path) if path.exists() && !are_on_same_filesystem(root, path) => disk_availability(path),
         _ => [bytes, inodes],
     };
-    [Availability::default(), bytes, inodes, image_bytes, image_inodes, Availability::default()]
+    SignalObservations {
+        node_fs_bytes: bytes,
+        node_fs_inodes: inodes,
+        image_fs_bytes: image_bytes,
+        image_fs_inodes: image_inodes,
+        ..SignalObservations::default()
+    }
 }
 
 /// Returns whether two paths share their free space. Does blocking I/O.

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     Result,
+    host::availability::Signal,
     node::VOLUMES_FILL_DISK,
     pod::{
         pressure::{NodePressure, is_critical},
@@ -261,8 +262,9 @@ impl EvictionManager {
     /// Returns whether using another percent of the disk would meet a threshold.
     fn is_near_threshold(&self, state: &EvictionState) -> bool {
         let mut signals = state.signals;
-        for signal in &mut signals {
-            signal.available = signal.available.saturating_sub(signal.capacity / 100);
+        for signal in Signal::ALL {
+            let observed = &mut signals[signal];
+            observed.available = observed.available.saturating_sub(observed.capacity / 100);
         }
         !self.config.eviction_hard.thresholds_met(&signals).is_empty()
     }

@@ -41,9 +41,9 @@ use super::images::ImageReclaimer;
 use crate::{
     Clock, Result,
     api::stats::summary::PodSummary,
-    config::{Config, PodFilesMode, eviction::SIGNALS},
+    config::{Config, PodFilesMode},
     container::ownership::PodOwnershipRecords,
-    host::availability::SignalObservations,
+    host::availability::{Signal, SignalObservations},
     pod::{
         plan::termination_grace_seconds,
         pressure::{NodePressure, is_critical},
@@ -141,8 +141,8 @@ impl EvictionManager {
             std::future::pending::<()>().await;
         }
 
-        for signal in SIGNALS {
-            self.metrics.declare(KubeletMetric::Evictions, signal);
+        for signal in Signal::ALL {
+            self.metrics.declare(KubeletMetric::Evictions, signal.name());
         }
 
         // Boxing keeps the loops' state out of every simulated node.
@@ -325,7 +325,7 @@ impl EvictionManager {
             is_disruption: true,
         };
 
-        self.metrics.observe(KubeletMetric::Evictions, SIGNALS[starved.threshold.signal], Duration::ZERO);
+        self.metrics.observe(KubeletMetric::Evictions, starved.threshold.signal.name(), Duration::ZERO);
         self.request_eviction(state, pod_ref(&candidate.pod), termination).await;
     }
 

@@ -11,7 +11,7 @@ use rustix::process::Pid;
 use super::{
     STEP_TIMEOUT,
     disk_usage::DiskUsage,
-    thresholds::{EvictionResource, MEMORY_SIGNAL, PID_SIGNAL, SignalGroup},
+    thresholds::{EvictionResource, SignalGroup},
 };
 use crate::{
     Error, Result,
@@ -21,8 +21,8 @@ use crate::{
     },
     config::Config,
     host::availability::{
-        Availability, SignalObservations, container_fs_availability, disk_availability, memory_availability,
-        pid_availability, read_disk_signals,
+        Availability, Signal, SignalObservations, container_fs_availability, disk_availability,
+        memory_availability, pid_availability, read_disk_signals,
     },
     pod::{resources::cgroup_parent, spec::pod_ref},
     resources::cgroups::{KUBEPODS, find_cgroup},
@@ -111,10 +111,11 @@ impl HostCgroups {
             pids.extend(hierarchies.pid_headrooms(&cgroup).into_iter().map(availability));
         }
 
-        let mut signals = SignalObservations::default();
-        signals[MEMORY_SIGNAL] = tightest(config, MEMORY_SIGNAL, &memory);
-        signals[PID_SIGNAL] = tightest(config, PID_SIGNAL, &pids);
-        signals
+        SignalObservations {
+            memory: tightest(config, Signal::Memory, &memory),
+            pids: tightest(config, Signal::Pids, &pids),
+            ..SignalObservations::default()
+        }
     }
 }
 
@@ -133,17 +134,17 @@ struct Slack {
 
 /// Returns the source of a signal that meets a hard threshold, or else a soft one. Thresholds can be amounts or
 /// percentages, so no single measure finds it.
-fn tightest(config: &Config, signal: usize, sources: &[Availability]) -> Availability {
+fn tightest(config: &Config, signal: Signal, sources: &[Availability]) -> Availability {
     // A source that could not be read has no capacity.
     let readable = sources.iter().copied().filter(|source| source.capacity > 0);
     readable.min_by_key(|source| slack(config, signal, *source)).unwrap_or_default()
 }
 
-fn slack(config: &Config, signal: usize, source: Availability) -> Slack {
+fn slack(config: &Config, signal: Signal, source: Availability) -> Slack {
     let mut signals = SignalObservations::default();
     signals[signal] = source;
 
-    let remaining = if signal == PID_SIGNAL {
+    let remaining = if signal == Signal::Pids {
         source.available.saturating_mul(PARTS_PER_MILLION) / source.capacity
     } else {
         source.available
@@ -259,11 +260,11 @@ mod tests {
         let host = Availability { available: 900, capacity: 10_000 };
         let cgroup = Availability { available: 300, capacity: 500 };
         for (thresholds, signal, expected) in [
-            ("memory.available<10%", MEMORY_SIGNAL, host),
-            ("memory.available<400", MEMORY_SIGNAL, cgroup),
-            ("memory.available<1", MEMORY_SIGNAL, cgroup),
-            ("pid.available<400", PID_SIGNAL, cgroup),
-            ("pid.available<1", PID_SIGNAL, host),
+            ("memory.available<10%", Signal::Memory, host),
+            ("memory.available<400", Signal::Memory, cgroup),
+            ("memory.available<1", Signal::Memory, cgroup),
+            ("pid.available<400", Signal::Pids, cgroup),
+            ("pid.available<1", Signal::Pids, host),
         ] {
             let config = Config { eviction_hard: thresholds.parse().unwrap(), ..Config::default() };
             assert_eq!(tightest(&config, signal, &[host, cgroup]), expected, "{thresholds}");

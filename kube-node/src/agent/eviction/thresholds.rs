@@ -7,18 +7,10 @@ use kube_node_host::usage::DirUsage;
 
 use crate::{
     Config,
-    config::eviction::{MetEvictionThreshold, SIGNALS},
-    host::availability::SignalObservations,
+    config::eviction::MetEvictionThreshold,
+    host::availability::{PerSignal, Signal, SignalObservations},
     pod::pressure::NodePressure,
 };
-
-// The indexes of the signals in `SIGNALS` and in `SignalObservations`.
-pub(super) const MEMORY_SIGNAL: usize = 0;
-const NODE_FS_BYTES_SIGNAL: usize = 1;
-const NODE_FS_INODES_SIGNAL: usize = 2;
-const IMAGE_FS_BYTES_SIGNAL: usize = 3;
-const IMAGE_FS_INODES_SIGNAL: usize = 4;
-pub(super) const PID_SIGNAL: usize = 5;
 
 /// The signals that one loop of the eviction manager watches.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -40,12 +32,12 @@ pub(in crate::agent) enum EvictionResource {
 }
 
 impl EvictionResource {
-    fn from_signal(signal: usize) -> Self {
+    fn from_signal(signal: Signal) -> Self {
         match signal {
-            MEMORY_SIGNAL => Self::Memory,
-            NODE_FS_BYTES_SIGNAL | IMAGE_FS_BYTES_SIGNAL => Self::Storage,
-            NODE_FS_INODES_SIGNAL | IMAGE_FS_INODES_SIGNAL => Self::Inodes,
-            _ => Self::Processes,
+            Signal::Memory => Self::Memory,
+            Signal::NodeFsBytes | Signal::ImageFsBytes => Self::Storage,
+            Signal::NodeFsInodes | Signal::ImageFsInodes => Self::Inodes,
+            Signal::Pids => Self::Processes,
         }
     }
 
@@ -86,12 +78,12 @@ pub(super) enum EvictionFilesystem {
 
 impl EvictionFilesystem {
     /// Returns the filesystem that a signal refers to.
-    fn from_signal(signal: usize, signals: &SignalObservations) -> Self {
-        if signals[NODE_FS_BYTES_SIGNAL].is_same_filesystem(signals[IMAGE_FS_BYTES_SIGNAL]) {
+    fn from_signal(signal: Signal, signals: &SignalObservations) -> Self {
+        if signals.node_fs_bytes.is_same_filesystem(signals.image_fs_bytes) {
             return Self::Shared;
         }
         match signal {
-            IMAGE_FS_BYTES_SIGNAL | IMAGE_FS_INODES_SIGNAL => Self::Image,
+            Signal::ImageFsBytes | Signal::ImageFsInodes => Self::Image,
             _ => Self::Node,
         }
     }
@@ -176,7 +168,7 @@ struct ReclaimRank {
 #[derive(Debug, Default)]
 pub(super) struct ThresholdTracker {
     /// The time since which each signal's soft threshold has been met without a break.
-    soft_met_since: [Option<Timestamp>; SIGNALS.len()],
+    soft_met_since: PerSignal<Option<Timestamp>>,
     /// The times at which a threshold of each pressure condition was last met.
     memory_last_met: Option<Timestamp>,
     disk_last_met: Option<Timestamp>,
@@ -195,7 +187,8 @@ impl ThresholdTracker {
         let hard = config.eviction_hard.thresholds_met(signals);
         let soft = config.eviction_soft.thresholds_met(signals);
 
-        for (signal, since) in self.soft_met_since.iter_mut().enumerate() {
+        for signal in Signal::ALL {
+            let since = &mut self.soft_met_since[signal];
             if soft.iter().any(|(threshold, _)| threshold.signal == signal) {
                 since.get_or_insert(now);
             } else {
@@ -231,7 +224,7 @@ impl ThresholdTracker {
         self.disk_last_met = None;
     }
 
-    fn record_met(&mut self, signal: usize, now: Timestamp) {
+    fn record_met(&mut self, signal: Signal, now: Timestamp) {
         match EvictionResource::from_signal(signal) {
             EvictionResource::Memory => self.memory_last_met = Some(now),
             EvictionResource::Storage | EvictionResource::Inodes => self.disk_last_met = Some(now),
@@ -252,10 +245,11 @@ pub(super) fn runs_out_within(
     after: &SignalObservations,
     elapsed: Duration,
 ) -> bool {
-    before.iter().zip(after).any(|(before, after)| {
+    Signal::ALL.into_iter().any(|signal| {
+        let available = after[signal].available;
+        let consumed = before[signal].available.saturating_sub(available);
         // This compares `consumed / elapsed` with `available / horizon`, without dividing by an `elapsed` of 0.
-        let consumed = before.available.saturating_sub(after.available);
-        consumed as f64 * horizon.as_secs_f64() > after.available as f64 * elapsed.as_secs_f64()
+        consumed as f64 * horizon.as_secs_f64() > available as f64 * elapsed.as_secs_f64()
     })
 }
 
@@ -271,7 +265,7 @@ mod tests {
 
     #[test]
     fn eviction_check_is_urgent_if_a_signal_runs_out_soon() {
-        let signals = |available| [Availability { available, capacity: 1000 }; 6];
+        let signals = |available| PerSignal::all(Availability { available, capacity: 1000 });
         for (after, seconds, expected) in
             [(700, 10, true), (800, 10, false), (950, 1, true), (1000, 0, false)]
         {
@@ -293,8 +287,10 @@ mod tests {
         };
         let mut tracker = ThresholdTracker::default();
         let mut evaluate = |second, memory, disk| {
-            let signals = [memory, disk, 1000, disk, 1000, 1000]
-                .map(|free| Availability { available: free, capacity: 1000 });
+            let mut signals = PerSignal::all(Availability { available: 1000, capacity: 1000 });
+            signals.memory.available = memory;
+            signals.node_fs_bytes.available = disk;
+            signals.image_fs_bytes.available = disk;
             let (pressures, starved) =
                 tracker.evaluate(&config, &signals, Timestamp::from_second(second).expect("in range"));
             (pressures, starved.map(|starved| (starved.resource, starved.is_hard)))

@@ -18,14 +18,16 @@ pub(super) async fn handle(
 ) -> Result<Response<Body>> {
     let timeout = parse_timeout(parameters)?;
     let id = find::newest(&*server.runtime, target).await?.id;
+
     let ContainerPathParams { namespace, pod, container } = target;
     let dir = root_dir.join("checkpoints");
     let now = server.clock.rfc3339();
     let location = dir.join(format!("checkpoint-{pod}_{namespace}-{container}-{now}.tar"));
+
     let written = async {
-        // A checkpoint holds the container's memory, including its secrets.
+        // Only the owner may enter the directory: a checkpoint holds the container's memory, including its secrets.
         let created = tokio::fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir).await;
-        created.map_err(|error| Error::Failed(format!("{}: {error}", dir.display())))?;
+        created.map_err(Error::io(dir.display().to_string()))?;
         server.runtime.checkpoint_container(&id, &location, timeout).await
     };
     Ok(match written.await {

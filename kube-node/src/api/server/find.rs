@@ -1,12 +1,11 @@
+//! Finds the container that a request names, by the labels that every kubelet sets on a pod's containers.
+
 use super::route::ContainerPathParams;
 use crate::{
     Error, Result,
+    pod::names,
     seam::{ContainerFilter, ContainerStatus, Runtime},
 };
-
-/// The labels that every kubelet sets on a pod's containers.
-const LABELS: [&str; 3] =
-    ["io.kubernetes.pod.namespace", "io.kubernetes.pod.name", "io.kubernetes.container.name"];
 
 /// Returns a container's instances, newest first. If several pods had the same name, the youngest pod's
 /// instances come first.
@@ -14,9 +13,14 @@ pub(super) async fn instances(
     runtime: &dyn Runtime,
     target: &ContainerPathParams,
 ) -> Result<Vec<ContainerStatus>> {
-    let names = [&target.namespace, &target.pod, &target.container];
-    let labels = LABELS.iter().zip(names).map(|(label, name)| ((*label).to_owned(), name.clone())).collect();
-    let mut found = runtime.containers(&ContainerFilter { labels, ..ContainerFilter::default() }).await?;
+    let labels = [
+        (names::POD_NAMESPACE.to_owned(), target.namespace.clone()),
+        (names::POD_NAME.to_owned(), target.pod.clone()),
+        (names::CONTAINER_NAME.to_owned(), target.container.clone()),
+    ];
+    let filter = ContainerFilter { labels: labels.into(), ..ContainerFilter::default() };
+
+    let mut found = runtime.containers(&filter).await?;
     found.sort_by_key(|container| std::cmp::Reverse((container.created_at, container.attempt)));
     Ok(found)
 }

@@ -35,9 +35,9 @@ struct FakeStatsProvider(Arc<Mutex<FakeStats>>);
 impl EvictionStatsProvider for FakeStatsProvider {
     async fn read_signals(&self, group: SignalGroup) -> SignalObservations {
         let mut signals = self.0.lock().signals;
-        for (index, signal) in signals.iter_mut().enumerate() {
-            if (1..=4).contains(&index) != (group == SignalGroup::Disk) {
-                *signal = Availability::default();
+        for signal in Signal::ALL {
+            if matches!(signal, Signal::Memory | Signal::Pids) != (group == SignalGroup::Compute) {
+                signals[signal] = Availability::default();
             }
         }
         signals
@@ -82,7 +82,7 @@ impl EvictionFixture {
             KubeletEventRecorder::new(api.client(), clock, "n1".to_owned(), CancellationToken::new());
         tokio::spawn(write);
         let (evictions, received) = mpsc::channel(QUEUE_CAPACITY);
-        stats.0.lock().signals = [FULLY_AVAILABLE; 6];
+        stats.0.lock().signals = SignalObservations::all(FULLY_AVAILABLE);
         let root = tempfile::tempdir().unwrap();
         let evictor = EvictionManager {
             metrics: crate::state::metrics::KubeletMetrics::default(),
@@ -144,7 +144,7 @@ impl EvictionFixture {
     }
 
     fn set_free_disk(&self, mebibytes: u64) {
-        for signal in [1, 3] {
+        for signal in [Signal::NodeFsBytes, Signal::ImageFsBytes] {
             self.stats.0.lock().signals[signal].available = mebibytes << 20;
         }
     }
@@ -187,7 +187,7 @@ async fn disk_pressure_from_a_deleted_pod_evicts_nobody_during_its_cleanup() {
         let stats = node.stats.clone();
         let clean_up = async {
             tokio::time::sleep(Duration::from_secs(5)).await;
-            stats.0.lock().signals = [FULLY_AVAILABLE; 6];
+            stats.0.lock().signals = SignalObservations::all(FULLY_AVAILABLE);
         };
         let (result, ()) = tokio::join!(node.evictor.synchronize(&mut node.disk), clean_up);
         result.unwrap();
@@ -231,7 +231,7 @@ async fn memory_pressure_evicts_pods_one_at_a_time_by_rank() {
     node.add_pod("important", important, 500, 0);
     node.add_pod("critical", json!({"priority": 2_000_000_000}), 900, 0);
     assert_eq!(node.synchronize().await, []);
-    node.stats.0.lock().signals[0].available = 50 << 20;
+    node.stats.0.lock().signals.memory.available = 50 << 20;
     for (name, detail) in [("greedier", "80Mi"), ("greedy", "60Mi"), ("important", "500Mi"), ("modest", "")] {
         let evictions = node.synchronize().await;
         let (uid, ending) = &evictions[0];
@@ -253,7 +253,7 @@ async fn eviction_waits_for_previous_pod_to_terminate() {
     let mut node = EvictionFixture::new();
     node.add_pod("a", json!({}), 50, 0);
     node.add_pod("b", json!({}), 40, 0);
-    node.stats.0.lock().signals[0].available = 0;
+    node.stats.0.lock().signals.memory.available = 0;
     node.evictor.stages.set(PodUid::from("a"), PodTerminationStage::Running);
     assert_eq!(node.synchronize().await.len(), 1);
     node.evictor.synchronize(&mut node.compute).await.unwrap();
@@ -334,20 +334,25 @@ async fn eviction_is_skipped_if_reclaim_frees_enough() {
     let stats = node.stats.clone();
     tokio::spawn(async move {
         let _done = requests.recv().await;
-        stats.0.lock().signals = [FULLY_AVAILABLE; 6];
+        stats.0.lock().signals = SignalObservations::all(FULLY_AVAILABLE);
     });
     assert_eq!(node.evicted().await, [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn eviction_ranks_by_usage_of_starved_filesystem() {
-    for (signal, expected) in [(1, "volume"), (2, "volume"), (3, "layer"), (4, "layer")] {
+    for (signal, expected) in [
+        (Signal::NodeFsBytes, "volume"),
+        (Signal::NodeFsInodes, "volume"),
+        (Signal::ImageFsBytes, "layer"),
+        (Signal::ImageFsInodes, "layer"),
+    ] {
         let mut node = EvictionFixture::new();
         node.add_pod("layer", json!({}), 0, 0);
         node.add_pod("volume", json!({}), 0, 0);
         {
             let FakeStats { signals, pods, .. } = &mut *node.stats.0.lock();
-            signals[3] = Availability { available: 2000 << 20, capacity: 2000 << 20 };
+            signals.image_fs_bytes = Availability { available: 2000 << 20, capacity: 2000 << 20 };
             signals[signal].available = 0;
             let disk = |amount: u64| {
                 Some(FsStats {
@@ -361,7 +366,7 @@ async fn eviction_ranks_by_usage_of_starved_filesystem() {
                 pod.ephemeral_storage = disk(total);
             }
         }
-        assert_eq!(node.evicted().await, [expected], "{}", SIGNALS[signal]);
+        assert_eq!(node.evicted().await, [expected], "{signal:?}");
     }
 }
 
@@ -379,20 +384,18 @@ async fn disk_pressure_evicts_terminating_pod() {
 
 #[tokio::test(start_paused = true)]
 async fn writable_layers_count_toward_nodefs_if_image_filesystem_is_split() {
-    const NODE_FS: usize = 1;
-    const IMAGE_FS: usize = 3;
     for (is_split, signal, victim) in [
-        (false, NODE_FS, &[][..]),
-        (false, IMAGE_FS, &["writer"]),
-        (true, NODE_FS, &["writer"]),
-        (true, IMAGE_FS, &["idle"]),
+        (false, Signal::NodeFsBytes, &[][..]),
+        (false, Signal::ImageFsBytes, &["writer"]),
+        (true, Signal::NodeFsBytes, &["writer"]),
+        (true, Signal::ImageFsBytes, &["idle"]),
     ] {
         let mut node = EvictionFixture::new();
         node.add_pod("idle", json!({"priority": 0}), 0, 0);
         node.add_pod("writer", json!({"priority": 1}), 0, 100);
         node.stats.0.lock().has_layers_on_node_fs = is_split;
         node.stats.0.lock().signals[signal].available = 50 << 20;
-        assert_eq!(node.evicted().await, victim, "{is_split} {signal}");
+        assert_eq!(node.evicted().await, victim, "{is_split} {signal:?}");
     }
 }
 
@@ -405,7 +408,7 @@ async fn pid_pressure_that_returns_evicts_the_next_pod_within_a_second() {
     for pod in &mut node.stats.0.lock().pods {
         pod.processes = Some(summary::ProcessStats { process_count: 200 });
     }
-    let set_free = |available| node.stats.0.lock().signals[5] = Availability { available, capacity: 840 };
+    let set_free = |available| node.stats.0.lock().signals.pids = Availability { available, capacity: 840 };
 
     let leak = async {
         for _ in 0..3 {

@@ -15,7 +15,7 @@ async fn memory_pressure_evicts_from_burst_of_small_pods() {
             pod.status = from_value(json!({"startTime": "2026-01-01T00:00:00Z"})).unwrap();
         });
     }
-    node.stats.0.lock().signals[0].available = 0;
+    node.stats.0.lock().signals.memory.available = 0;
     assert_eq!(node.evicted().await, ["b"]);
 }
 
@@ -23,7 +23,7 @@ async fn memory_pressure_evicts_from_burst_of_small_pods() {
 async fn memory_pressure_from_outside_the_pods_evicts_none() {
     let mut node = EvictionFixture::new();
     node.add_pod("bystander", json!({}), 5, 0);
-    node.stats.0.lock().signals[0].available = 0;
+    node.stats.0.lock().signals.memory.available = 0;
     assert_eq!(node.evicted().await, [""; 0]);
 }
 
@@ -55,7 +55,7 @@ async fn hung_disk_measurement_does_not_delay_pid_eviction() {
     tokio::spawn(node.evictor.run());
     tokio::time::sleep(Duration::from_secs(60)).await;
 
-    node.stats.0.lock().signals[5] = Availability { available: 0, capacity: 1000 };
+    node.stats.0.lock().signals.pids = Availability { available: 0, capacity: 1000 };
     let request = tokio::time::timeout(Duration::from_secs(11), node.requests.recv()).await;
     assert_eq!(request.unwrap().unwrap().uid.as_str(), "leaker");
 }

@@ -149,7 +149,7 @@ async fn volume_with_too_many_inodes_is_stopped() {
     let mut node = EvictionFixture::new();
     node.set_volume("tenant/data", 0, 1).await;
     node.stats.0.lock().volumes[0].used.files = 9000;
-    node.stats.0.lock().signals[2] = Availability { available: 400, capacity: 10_000 };
+    node.stats.0.lock().signals.node_fs_inodes = Availability { available: 400, capacity: 10_000 };
     node.synchronize().await;
 
     let message = &node.evictor.volumes.shortage().unwrap().stopped[0].message;

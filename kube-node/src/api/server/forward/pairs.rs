@@ -1,3 +1,5 @@
+//! Pairs the data and error streams that a SPDY client opens for each forwarded connection. Does no I/O.
+
 use std::collections::VecDeque;
 
 use cri_client::internal::spdy::Headers;
@@ -28,7 +30,9 @@ impl StreamHeaders {
             _ => return None,
         };
         let port = headers.get("port")?.parse().ok().filter(|port| *port > 0)?;
-        // Old clients send no request ID, and open the error stream immediately before the data stream.
+
+        // Old clients send no request ID, and open the error stream immediately before the data stream. A SPDY
+        // client's streams have odd IDs, so two consecutive ones differ by 2.
         let error_stream_id = if kind == StreamType::Data { stream_id.saturating_sub(2) } else { stream_id };
         let id = headers.get("requestid").map_or_else(|| error_stream_id.to_string(), str::to_owned);
         Some(Self { kind, port, id })
