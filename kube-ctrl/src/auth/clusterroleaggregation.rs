@@ -50,14 +50,29 @@ fn non_empty(list: Option<&[String]>) -> Option<Vec<String>> {
     list.filter(|list| !list.is_empty()).map(<[String]>::to_vec)
 }
 
-fn rule_keys(rules: &[PolicyRule]) -> HashSet<[Vec<String>; 5]> {
+/// A [`PolicyRule`] that can be hashed, and in which an absent list equals an empty one.
+#[derive(PartialEq, Eq, Hash)]
+struct RuleKey {
+    api_groups: Vec<String>,
+    non_resource_urls: Vec<String>,
+    resource_names: Vec<String>,
+    resources: Vec<String>,
+    verbs: Vec<String>,
+}
+
+fn rule_keys(rules: &[PolicyRule]) -> HashSet<RuleKey> {
     rules.iter().map(rule_key).collect()
 }
 
-/// Returns a rule's lists in a form that can be hashed.
-fn rule_key(rule: &PolicyRule) -> [Vec<String>; 5] {
+fn rule_key(rule: &PolicyRule) -> RuleKey {
     let PolicyRule { api_groups, non_resource_urls, resource_names, resources, verbs } = rule.clone();
-    [api_groups, non_resource_urls, resource_names, resources, Some(verbs)].map(Option::unwrap_or_default)
+    RuleKey {
+        api_groups: api_groups.unwrap_or_default(),
+        non_resource_urls: non_resource_urls.unwrap_or_default(),
+        resource_names: resource_names.unwrap_or_default(),
+        resources: resources.unwrap_or_default(),
+        verbs,
+    }
 }
 
 /// Whether a change of `other` can affect the rules of the aggregated `role`.

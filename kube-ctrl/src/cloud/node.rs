@@ -85,22 +85,22 @@ impl Reconcile for CloudNodeController {
     }
 }
 
+/// Returns the node labels for an instance: the well-known ones under their stable and beta names, and its own.
 fn instance_labels(instance: &Instance) -> Map<String, Value> {
-    let well_known = [
-        (["node.kubernetes.io/instance-type", "beta.kubernetes.io/instance-type"], &instance.instance_type),
-        ([ZONE_LABEL, "failure-domain.beta.kubernetes.io/zone"], &instance.zone),
-        ([REGION_LABEL, "failure-domain.beta.kubernetes.io/region"], &instance.region),
-    ];
-
     let mut labels = Map::new();
-    for (names, value) in well_known {
-        if value.is_empty() {
-            continue;
-        }
-        for name in names {
-            labels.insert(name.to_owned(), json!(value));
-        }
+    if !instance.instance_type.is_empty() {
+        labels.insert("node.kubernetes.io/instance-type".to_owned(), json!(instance.instance_type));
+        labels.insert("beta.kubernetes.io/instance-type".to_owned(), json!(instance.instance_type));
     }
+    if !instance.zone.is_empty() {
+        labels.insert(ZONE_LABEL.to_owned(), json!(instance.zone));
+        labels.insert("failure-domain.beta.kubernetes.io/zone".to_owned(), json!(instance.zone));
+    }
+    if !instance.region.is_empty() {
+        labels.insert(REGION_LABEL.to_owned(), json!(instance.region));
+        labels.insert("failure-domain.beta.kubernetes.io/region".to_owned(), json!(instance.region));
+    }
+
     for (name, value) in &instance.labels {
         labels.insert(name.clone(), json!(value));
     }

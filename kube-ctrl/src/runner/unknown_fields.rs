@@ -26,6 +26,9 @@ enum JsonPathSegment {
 }
 
 /// A field dropped by decoding: the path to its parent object, its name and its value.
+///
+/// The annotation holds it as a JSON array. That text is part of the template's hash, so another encoding would
+/// change the hashes of existing workloads.
 type UnknownField = (Vec<JsonPathSegment>, String, Value);
 
 /// The fields of a workload that lie on the path to its pod template's spec.
@@ -63,27 +66,30 @@ pub(super) fn preserve(object: &mut dyn Any, text: &str) {
     }
 }
 
+/// Returns the pod template of a workload, or `None` for any other kind.
 fn template_of(object: &mut dyn Any) -> Option<&mut PodTemplateSpec> {
-    macro_rules! templates {
-        ($($kind:ty: |$spec:ident| $template:expr),*) => {$(
-            if object.is::<$kind>() {
-                let spec = &mut object.downcast_mut::<$kind>()?.spec;
-                spec.given()?;
-                let $spec = spec.given_mut();
-                return Some($template);
-            }
-        )*};
+    // The type is tested first, because a failed `downcast_mut` would keep `object` borrowed for the later branches.
+    if object.is::<ReplicaSet>() {
+        existing_mut(&mut object.downcast_mut::<ReplicaSet>()?.spec)?.template.as_mut()
+    } else if object.is::<Deployment>() {
+        Some(&mut existing_mut(&mut object.downcast_mut::<Deployment>()?.spec)?.template)
+    } else if object.is::<StatefulSet>() {
+        Some(&mut existing_mut(&mut object.downcast_mut::<StatefulSet>()?.spec)?.template)
+    } else if object.is::<DaemonSet>() {
+        Some(&mut existing_mut(&mut object.downcast_mut::<DaemonSet>()?.spec)?.template)
+    } else if object.is::<Job>() {
+        Some(&mut existing_mut(&mut object.downcast_mut::<Job>()?.spec)?.template)
+    } else if object.is::<CronJob>() {
+        let spec = existing_mut(&mut object.downcast_mut::<CronJob>()?.spec)?;
+        Some(&mut spec.job_template.spec.as_mut()?.template)
+    } else {
+        existing_mut(&mut object.downcast_mut::<ReplicationController>()?.spec)?.template.as_mut()
     }
-    templates! {
-        ReplicaSet: |spec| spec.template.as_mut()?,
-        Deployment: |spec| &mut spec.template,
-        StatefulSet: |spec| &mut spec.template,
-        DaemonSet: |spec| &mut spec.template,
-        Job: |spec| &mut spec.template,
-        CronJob: |spec| &mut spec.job_template.spec.as_mut()?.template,
-        ReplicationController: |spec| spec.template.as_mut()?
-    }
-    None
+}
+
+/// Returns a field's value mutably, without inserting the default if it is absent.
+fn existing_mut<F: Field>(field: &mut F) -> Option<&mut F::Value> {
+    if field.given().is_some() { Some(field.given_mut()) } else { None }
 }
 
 /// Annotates a pod template with the fields that were dropped when decoding its JSON `spec`.

@@ -72,7 +72,7 @@ impl Default for TokenBucket {
 impl EventCorrelator {
     /// Counts an occurrence of a core `v1` event. Returns `None` if it is rate-limited.
     pub(super) fn count(&mut self, event: &EventRecord, now: Timestamp) -> Option<CorrelatedEvent> {
-        let source = hash_of(&(&event.component, &event.instance, &object_hash(event, false)));
+        let source = source_hash(event);
         let group = hash_of(&(source, &event.reason));
         let combined =
             self.similar.get_or_default(group).should_aggregate(hash_of(&event.message) as u32, now);
@@ -89,10 +89,12 @@ impl EventCorrelator {
     /// Counts an occurrence of an `events.k8s.io` event in its series.
     pub(super) fn count_in_series(&mut self, event: &EventRecord, now: Timestamp) -> CorrelatedEvent {
         let content = (&event.reason, &event.action, &event.message);
-        let key = hash_of(&(&event.component, &event.instance, &object_hash(event, true), content));
+        let related = event.related.as_ref().map(|related| &related.uid);
+        let key = hash_of(&(source_hash(event), &event.about.field_path, related, content));
         self.observe(key, event, now, SERIES_TIMEOUT)
     }
 
+    /// Counts an occurrence under `key`. The first one, or one after a gap of `lifetime`, starts a new Event object.
     fn observe(
         &mut self,
         key: u64,
@@ -151,13 +153,11 @@ impl TokenBucket {
     }
 }
 
-/// Hashes an event's involved object and type. `include_details` adds the field path and the related object.
-fn object_hash(event: &EventRecord, include_details: bool) -> u64 {
+/// Hashes an event's reporter, involved object and type. Events with the same hash share a rate limit.
+fn source_hash(event: &EventRecord) -> u64 {
     let about = &event.about;
     let object = (&about.kind, &about.api_version, &about.namespace, &about.name, &about.uid);
-    let related = event.related.as_ref().map(|related| &related.uid);
-    let details = if include_details { Some((&about.field_path, related)) } else { None };
-    hash_of(&(object, event.severity, details))
+    hash_of(&(&event.component, &event.instance, object, event.severity))
 }
 
 fn hash_of(value: &impl Hash) -> u64 {

@@ -39,6 +39,8 @@ pub(super) fn observe(
     }
 }
 
+/// Decides whether to create, renew or take over the Lease. `instant` is the monotonic time that decides its expiry,
+/// and `now` the wall-clock time that is written into it.
 pub(super) fn next_action(
     candidate: &ElectionConfig,
     lease: Option<Lease>,
@@ -57,14 +59,20 @@ pub(super) fn next_action(
     let spec = lease.spec.clone().unwrap_or_default();
     let holder = spec.holder_identity.as_deref().unwrap_or_default();
     let transitions = spec.lease_transitions.unwrap_or(0);
-    let fresh = observed.is_some_and(|observed| instant < observed.at + duration(&spec));
-    let acquired = spec.acquire_time.as_ref().map_or(now, |time| time.0);
-    lease.spec = Some(match holder {
-        ours if ours == candidate.identity => held_spec(candidate, acquired, now, transitions),
-        "" => held_spec(candidate, now, now, transitions + 1),
-        _ if fresh => return LeaseAction::Wait,
-        _ => held_spec(candidate, now, now, transitions + 1),
-    });
+
+    if holder == candidate.identity {
+        let acquired = spec.acquire_time.as_ref().map_or(now, |time| time.0);
+        lease.spec = Some(held_spec(candidate, acquired, now, transitions));
+        return LeaseAction::Replace(lease);
+    }
+
+    // The Lease's `renewTime` comes from the holder's clock, so expiry is measured from the last observed change.
+    let is_unexpired = observed.is_some_and(|observed| instant < observed.at + duration(&spec));
+    if !holder.is_empty() && is_unexpired {
+        return LeaseAction::Wait;
+    }
+
+    lease.spec = Some(held_spec(candidate, now, now, transitions + 1));
     LeaseAction::Replace(lease)
 }
 

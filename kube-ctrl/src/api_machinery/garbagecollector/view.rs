@@ -133,6 +133,8 @@ async fn classify_references(
         owners.push((owner.clone(), owner_state(graph, informers, &object, owner, owner_states).await?));
     }
 
+    // With a solid owner, the object loses its reference to the waiting one and stops blocking it. That cannot be
+    // undone, so it must not rest on a stale cache.
     if owners.iter().any(|(_, state)| *state == OwnerState::WaitingForDependents) {
         for (owner, state) in owners.iter_mut().filter(|(_, state)| *state == OwnerState::Solid) {
             *state = confirm_solid(graph, informers, &object, owner).await;
@@ -164,14 +166,17 @@ async fn owner_state(
     owner: &OwnerReference,
     owner_states: &mut OwnerStateCache,
 ) -> Result<OwnerState> {
-    let reachable = |node: &GraphNode| node.namespace().is_empty() || node.namespace() == object.namespace();
     let cache_key = (object.namespace().to_owned(), owner.uid.clone());
     if let Some(cached) = owner_states.get(&cache_key) {
         return Ok(*cached);
     }
+
     let state = match graph.find(&owner.uid) {
-        Some(node) if reachable(&node) && node.is_deleting_dependents() => OwnerState::WaitingForDependents,
-        Some(node) if reachable(&node) => OwnerState::Solid,
+        // An owner must be cluster-scoped, or in its dependent's namespace.
+        Some(node) if node.namespace().is_empty() || node.namespace() == object.namespace() => {
+            if node.is_deleting_dependents() { OwnerState::WaitingForDependents } else { OwnerState::Solid }
+        }
+        // The owner's cache may lag behind the dependent's, so only the API server can tell that the owner is gone.
         cached => match fetch_owner_state(graph, informers, object, owner).await? {
             OwnerState::Dangling if cached.is_some() => OwnerState::OtherNamespace,
             state => state,
@@ -199,7 +204,11 @@ async fn confirm_solid(
     match fetch_owner_state(graph, informers, object, owner).await {
         Ok(OwnerState::WaitingForDependents) => OwnerState::WaitingForDependents,
         Ok(OwnerState::Dangling) if !is_misnamed => OwnerState::Dangling,
-        _ => OwnerState::Solid,
+        Ok(_) => OwnerState::Solid,
+        Err(error) => {
+            tracing::debug!(owner = owner.name.as_str(), %error, "failed to recheck an owner, trusting the cache");
+            OwnerState::Solid
+        }
     }
 }
 

@@ -36,8 +36,6 @@ const ADMISSION_DELAY: Duration = Duration::from_secs(5);
 /// The maximum number of entries in the per-object usage cache.
 const USAGE_CACHE_CAPACITY: usize = 100_000;
 
-/// The result of [`GroupResource::charged_for`] for a name that no object is charged for.
-const UNCHARGEABLE: GroupResource<'_> = GroupResource { group: "", plural: "" };
 const PODS: GroupResource<'_> = GroupResource { group: "", plural: "pods" };
 const SERVICES: GroupResource<'_> = GroupResource { group: "", plural: "services" };
 const VOLUME_CLAIMS: GroupResource<'_> = GroupResource { group: "", plural: "persistentvolumeclaims" };
@@ -57,10 +55,12 @@ impl<'a> GroupResource<'a> {
         Self { group: &resource.group, plural: &resource.plural }
     }
 
-    /// Returns the resource whose objects are charged for a name in `spec.hard`.
-    fn charged_for(name: &'a str) -> Self {
-        let (group, plural) = kind_of(name);
-        Self { group, plural }
+    /// Returns the resource whose objects are charged for a name in `spec.hard`, if there is one.
+    fn charged_for(name: &'a str) -> Option<Self> {
+        match kind_of(name) {
+            ("", "") => None,
+            (group, plural) => Some(Self { group, plural }),
+        }
     }
 
     fn usage(self, object: &impl Serialize) -> Amounts {
@@ -156,7 +156,8 @@ impl ResourceQuotaController {
         spec: &Value,
     ) -> Result<Option<Amounts>> {
         let total = match resource {
-            DEVICE_CLASSES | UNCHARGEABLE => return Ok(None),
+            // DeviceClasses are cluster-scoped, and are watched only to tell what a claim uses.
+            DEVICE_CLASSES => return Ok(None),
             PODS => self.pod_total(namespace, spec),
             SERVICES => self.sum(resource, &self.services.in_namespace(namespace), spec),
             VOLUME_CLAIMS => self.sum(resource, &self.claims.in_namespace(namespace), spec),
@@ -297,11 +298,12 @@ impl Reconcile for ResourceQuotaController {
         let names: Vec<String> = hard(&quota).into_keys().collect();
 
         // Several names may charge the same objects, which are summed only once.
-        let resources: BTreeSet<_> = names.iter().map(|name| GroupResource::charged_for(name)).collect();
+        let resources: BTreeSet<_> =
+            names.iter().filter_map(|name| GroupResource::charged_for(name)).collect();
         let mut used = Amounts::new();
         for resource in resources {
             let Some(total) = self.total(resource, &key.namespace, &spec).await? else { continue };
-            for name in names.iter().filter(|name| GroupResource::charged_for(name) == resource) {
+            for name in names.iter().filter(|name| GroupResource::charged_for(name) == Some(resource)) {
                 used.insert(name.clone(), total.get(name).copied().unwrap_or(Amount::from(0)));
             }
         }

@@ -11,12 +11,14 @@ use super::FINALIZER;
 use crate::error::Result;
 use crate::runner::Key;
 
-/// The names under which this controller's programs write.
+/// The field managers of the programs that run this controller. The API server records `unknown` for a request that
+/// names no manager.
 const OWN_MANAGERS: [&str; 4] = ["cluster", "unknown", "kube-controller-manager", "cloud-controller-manager"];
 
 /// Returns the field manager of a Service's load balancer addresses, unless that is the
-/// [`ServiceController`](super::ServiceController). In a program of another name, its finalizer gives it away.
+/// [`ServiceController`](super::ServiceController).
 pub fn foreign_address_manager(service: &ObjectMeta) -> Option<&str> {
+    // The controller may be embedded in a program of any name. That program also owns the cleanup finalizer.
     let finalizer = format!("v:{FINALIZER:?}");
     let finalizer_owners = managers_of(service, &["f:metadata", "f:finalizers", &finalizer]);
     managers_of(service, &["f:status", "f:loadBalancer", "f:ingress"])

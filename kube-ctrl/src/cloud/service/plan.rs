@@ -18,14 +18,24 @@ pub(in crate::cloud) fn event(
     EventToRecord { about: reference(service), severity, reason, message: message.to_owned() }.into()
 }
 
-/// Adds or removes the load balancer cleanup finalizer.
-fn set_finalizer(service: &Service, is_present: bool) -> Action {
+fn add_finalizer(service: &Service) -> Action {
+    let mut finalizers = other_finalizers(service);
+    finalizers.push(FINALIZER.to_owned());
+    patch_finalizers(service, &finalizers)
+}
+
+fn remove_finalizer(service: &Service) -> Action {
+    patch_finalizers(service, &other_finalizers(service))
+}
+
+/// Returns a Service's finalizers without the one for load balancer cleanup.
+fn other_finalizers(service: &Service) -> Vec<String> {
     let mut finalizers = service.metadata.finalizers.clone().unwrap_or_default();
     finalizers.retain(|name| name != FINALIZER);
-    if is_present {
-        finalizers.push(FINALIZER.to_owned());
-    }
+    finalizers
+}
 
+fn patch_finalizers(service: &Service, finalizers: &[String]) -> Action {
     let body = json!({"metadata": {"uid": service.metadata.uid, "finalizers": finalizers}});
     // Patch through the `status` subresource: the controller's RBAC role allows only that, and it accepts
     // finalizer changes.
@@ -77,7 +87,7 @@ fn plan_yield(service: &Service, manager: &str) -> Plan {
     if let Some(patch) = remove_condition(service) {
         actions.push(patch);
     }
-    actions.push(set_finalizer(service, false));
+    actions.push(remove_finalizer(service));
     actions.push(event(service, Severity::Warning, "OtherLoadBalancer", &message));
     Plan::of(actions)
 }
@@ -89,7 +99,7 @@ pub(in crate::cloud) fn plan_service(view: &LoadBalancerReconcileInput, now: Tim
         LoadBalancerReconcileInput::Yielded(service, manager) => plan_yield(service, manager),
         LoadBalancerReconcileInput::Unprotected(service) => Plan::of(vec![
             event(service, Severity::Normal, "EnsuringLoadBalancer", "Ensuring load balancer"),
-            set_finalizer(service, true),
+            add_finalizer(service),
         ]),
         LoadBalancerReconcileInput::Balanced { answer: Err(CloudError::ImplementedElsewhere), .. } => {
             Plan::nothing()
@@ -129,7 +139,7 @@ pub(in crate::cloud) fn plan_service(view: &LoadBalancerReconcileInput, now: Tim
             deleting_event(service),
             set_status(service, Value::Null),
             event(service, Severity::Normal, "DeletedLoadBalancer", "Deleted load balancer"),
-            set_finalizer(service, false),
+            remove_finalizer(service),
         ]),
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::objects::pods::{self, Pod};
 use crate::runner::{Key, controller_of};
-use k8s_openapi::api::core::v1::PodResourceClaim;
+use k8s_openapi::api::core::v1::{PodResourceClaim, PodResourceClaimStatus};
 use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceClaimConsumerReference, ResourceClaimSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 
@@ -38,21 +38,19 @@ pub(super) fn resolve_claim<'a>(pod: &'a Pod, entry: &'a PodResourceClaim) -> Op
     if let Some(name) = &entry.resource_claim_name {
         return Some(ResolvedClaim { name, generated: false });
     }
-    let name = claim_name_from_status(pod, entry)??;
+    let name = entry_status(pod, entry)?.resource_claim_name.as_deref()?;
     Some(ResolvedClaim { name, generated: true })
 }
 
 /// Whether the pod's status says that an entry of `spec.resourceClaims` needs no ResourceClaim.
 pub(super) fn is_unneeded(pod: &Pod, entry: &PodResourceClaim) -> bool {
-    claim_name_from_status(pod, entry) == Some(None)
+    entry_status(pod, entry).is_some_and(|status| status.resource_claim_name.is_none())
 }
 
-/// Returns the ResourceClaim name in the pod's `resourceClaimStatuses` for an entry. The outer `None`
-/// means that the entry has no status.
-fn claim_name_from_status<'a>(pod: &'a Pod, entry: &PodResourceClaim) -> Option<Option<&'a str>> {
-    let mut statuses = pod.status.iter().flat_map(|status| status.resource_claim_statuses.iter().flatten());
-    let status = statuses.find(|status| status.name == entry.name)?;
-    Some(status.resource_claim_name.as_deref())
+/// Finds an entry of `spec.resourceClaims` in the pod's `resourceClaimStatuses`.
+fn entry_status<'a>(pod: &'a Pod, entry: &PodResourceClaim) -> Option<&'a PodResourceClaimStatus> {
+    let statuses = pod.status.as_ref()?.resource_claim_statuses.as_deref()?;
+    statuses.iter().find(|status| status.name == entry.name)
 }
 
 /// Returns the keys of all ResourceClaims that a pod references, including the claim for its extended resources.

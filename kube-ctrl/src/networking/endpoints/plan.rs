@@ -213,20 +213,33 @@ fn endpoint_port(port: &ServicePort, number: i32) -> EndpointPort {
 fn truncate(subsets: &mut [EndpointSubset]) -> bool {
     let (ready, not_ready): (Vec<_>, Vec<_>) =
         subsets.iter_mut().map(|subset| (&mut subset.addresses, &mut subset.not_ready_addresses)).unzip();
-    let mut remaining = MAX_ADDRESSES;
-    let mut truncated = false;
 
-    for lists in [ready, not_ready] {
-        let mut unvisited: usize = lists.iter().flat_map(|list| list.iter()).map(Vec::len).sum();
-        truncated |= unvisited > remaining;
-        for list in lists {
-            let Some(mut addresses) = list.take() else { continue };
-            let share = (addresses.len() * remaining / unvisited.max(1)).max(1).min(remaining);
-            unvisited -= addresses.len();
-            addresses.truncate(share);
-            remaining -= addresses.len();
-            *list = (!addresses.is_empty()).then_some(addresses);
+    // The ready addresses take their room first.
+    let mut room = MAX_ADDRESSES;
+    let dropped_ready = truncate_in_proportion(ready, &mut room);
+    let dropped_not_ready = truncate_in_proportion(not_ready, &mut room);
+    dropped_ready || dropped_not_ready
+}
+
+/// Shares `room` among address lists by their size, and subtracts what they keep. Returns whether any address was
+/// dropped.
+fn truncate_in_proportion(lists: Vec<&mut Option<Vec<EndpointAddress>>>, room: &mut usize) -> bool {
+    let mut unvisited: usize = lists.iter().flat_map(|list| list.iter()).map(Vec::len).sum();
+    let is_over_capacity = unvisited > *room;
+
+    for list in lists {
+        let Some(mut addresses) = list.take() else { continue };
+
+        // While there is room, a list keeps at least one address, even if its share is rounded down to none.
+        let proportional = addresses.len() * *room / unvisited.max(1);
+        let share = proportional.max(1).min(*room);
+
+        unvisited -= addresses.len();
+        addresses.truncate(share);
+        *room -= addresses.len();
+        if !addresses.is_empty() {
+            *list = Some(addresses);
         }
     }
-    truncated
+    is_over_capacity
 }

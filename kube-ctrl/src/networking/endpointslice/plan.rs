@@ -18,8 +18,13 @@ use std::sync::Arc;
 pub(super) const MANAGER: &str = "endpointslice-controller.k8s.io";
 const RESERVED_LABELS: [&str; 3] = [SERVICE_NAME, MANAGED_BY, backends::HEADLESS_LABEL];
 
-/// An endpoint's identity: its pod's UID, or its addresses if it has no pod.
-type EndpointKey = (Option<String>, Vec<String>);
+/// An endpoint's identity, by which it is found again in an existing slice.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum EndpointKey {
+    /// The addresses of an endpoint that has no pod.
+    Addresses(Vec<String>),
+    PodUid(String),
+}
 
 /// The endpoints of one address type that have the same ports.
 #[derive(Debug)]
@@ -173,16 +178,19 @@ fn plan_port_group(
     slices: &[Arc<EndpointSlice>],
     actions: &mut Vec<Action>,
 ) -> usize {
+    // Each slice keeps those of its endpoints that are still wanted, in their current state.
     let mut filled: Vec<(Arc<EndpointSlice>, Vec<Endpoint>)> = Vec::new();
     for slice in slices {
-        let retained = slice
-            .endpoints
-            .items()
-            .iter()
-            .filter_map(|endpoint| group.endpoints.remove(&endpoint_key(endpoint)));
-        filled.push((slice.clone(), retained.collect()));
+        let mut retained = Vec::new();
+        for existing in slice.endpoints.items() {
+            if let Some(endpoint) = group.endpoints.remove(&endpoint_key(existing)) {
+                retained.push(endpoint);
+            }
+        }
+        filled.push((slice.clone(), retained));
     }
     let mut unplaced: Vec<Endpoint> = group.endpoints.into_values().collect();
+
     // New endpoints go first to slices that must be updated anyway.
     filled.sort_by_cached_key(|(slice, endpoints)| slice.endpoints.items() == *endpoints);
     for (slice, endpoints) in &mut filled {
@@ -194,6 +202,7 @@ fn plan_port_group(
             endpoints.extend(unplaced.drain(..taken));
         }
     }
+
     let mut count = 0;
     for (slice, endpoints) in filled {
         if endpoints.is_empty() {
@@ -226,8 +235,8 @@ fn group_by_ports(view: &EndpointSliceReconcileInput, address_type: &str) -> Vec
 
 fn endpoint_key(endpoint: &Endpoint) -> EndpointKey {
     match endpoint.target_ref.as_ref().and_then(|target| target.uid.clone()) {
-        Some(uid) => (Some(uid), Vec::new()),
-        None => (None, endpoint.addresses.clone()),
+        Some(uid) => EndpointKey::PodUid(uid),
+        None => EndpointKey::Addresses(endpoint.addresses.clone()),
     }
 }
 

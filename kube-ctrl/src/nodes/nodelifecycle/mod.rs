@@ -90,8 +90,8 @@ impl NodeLifecycleController {
         }
     }
 
-    /// Records a node's latest heartbeat, and returns it with whether the node is seen for the first time.
-    fn record_heartbeat(&self, node: &Arc<Node>, name: &str) -> (health::ObservedHeartbeat, bool) {
+    /// Records a node's latest heartbeat, and returns it on the wall clock, with whether the node is new.
+    fn record_heartbeat(&self, node: &Arc<Node>, name: &str) -> (health::ObservedHeartbeat, Registration) {
         // The lock is taken first, so that a renewal that the watch records is not replaced by an older one.
         let mut heartbeats = self.heartbeats.lock();
         let key = Key::new(NODE_LEASE_NAMESPACE, name);
@@ -101,12 +101,17 @@ impl NodeLifecycleController {
             Some(lease) => lease.part::<LeaseSpec>("spec").renew_time,
             None => self.leases.get(&key).and_then(|lease| lease.spec.as_ref()?.renew_time.clone()),
         };
+
+        // Heartbeats are stored on the steady clock, but a node's creation time and the plan use the wall clock.
+        // `step` is the offset between the two.
         let step = self.clock.step();
         let previous = heartbeats.get(name).map(|(_, previous)| previous.shifted(step));
         let now = self.clock.steady().saturating_add(step).unwrap_or(Timestamp::MAX);
         let heartbeat = health::observe_heartbeat(previous.as_ref(), node, renewed, now);
-        let is_new = heartbeats.insert(name.to_owned(), (node.clone(), heartbeat.shifted(-step))).is_none();
-        (heartbeat, is_new)
+        heartbeats.insert(name.to_owned(), (node.clone(), heartbeat.shifted(-step)));
+
+        let registration = if previous.is_none() { Registration::Added } else { Registration::Unchanged };
+        (heartbeat, registration)
     }
 
     /// Records the time of each Lease renewal as it arrives, so that ready nodes need not be polled.
@@ -181,12 +186,15 @@ impl Reconcile for NodeLifecycleController {
         let Some(node) = self.nodes.get(key) else {
             return Ok(self.forget_node(&key.name));
         };
-        let (mut heartbeat, is_new) = self.record_heartbeat(&node, &key.name);
-        // Every node is new to a controller that has just started, so the Node's age tells a join.
+        let (mut heartbeat, registration) = self.record_heartbeat(&node, &key.name);
+
+        // Every node is new to a controller that has just started, so only a young Node has really joined.
         let age = node.metadata.creation_timestamp.as_ref().map(|at| self.clock.now().duration_since(at.0));
-        if is_new && age.is_some_and(|age| age.as_secs() < JOIN_SECONDS) {
+        if registration == Registration::Added && age.is_some_and(|age| age.as_secs() < JOIN_SECONDS) {
             tracing::info!(node = key.name, "node joined");
         }
+
+        // A lagging Lease cache must not get a healthy node marked as unreachable.
         let is_overdue = nodes::is_ready(&node)
             && health::is_heartbeat_expired(&node, &heartbeat, self.grace, self.clock.now());
         if is_overdue {
@@ -197,10 +205,12 @@ impl Reconcile for NodeLifecycleController {
                 }
             }
         }
+
         let count = |index_key: &str| self.nodes.count_by_index(eviction_limiter::BY_HEALTH, index_key);
         let eviction = self.eviction_limiter.lock().allow(&node, count, self.clock.steady());
+
+        // The plan changes no pod of a ready node.
         let pods = if nodes::is_ready(&node) { Vec::new() } else { self.pods.by_index(BY_NODE, &key.name) };
-        let registration = if is_new { Registration::Added } else { Registration::Unchanged };
         Ok(Some(NodeLifecycleReconcileInput {
             node,
             heartbeat,

@@ -8,10 +8,41 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The maximum number of conflicts reported for one volume. Their number is quadratic in that of the pods.
 const MAX_CONFLICTS: usize = 1000;
 
-/// The user, role, type and level of an SELinux label. The node fills in those that are empty.
-type Label = [String; 4];
-/// The position of the level in a [`Label`].
-const LEVEL: usize = 3;
+/// An SELinux label. The node fills in the parts that are empty.
+#[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Label {
+    user: String,
+    role: String,
+    type_: String,
+    level: String,
+}
+
+impl Label {
+    fn of(options: &SELinuxOptions) -> Self {
+        Self {
+            user: options.user.clone().unwrap_or_default(),
+            role: options.role.clone().unwrap_or_default(),
+            type_: options.type_.clone().unwrap_or_default(),
+            level: options.level.clone().unwrap_or_default(),
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    fn conflicts_with(&self, other: &Self) -> bool {
+        // A part that is not set may default to the other's, except for the level, which is random.
+        self.level != other.level
+            || are_set_and_differ(&self.user, &other.user)
+            || are_set_and_differ(&self.role, &other.role)
+            || are_set_and_differ(&self.type_, &other.type_)
+    }
+}
+
+fn are_set_and_differ(a: &str, b: &str) -> bool {
+    !a.is_empty() && !b.is_empty() && a != b
+}
 
 /// How one pod uses a volume.
 #[derive(Debug)]
@@ -42,7 +73,7 @@ impl VolumeUser {
             let own_options =
                 container.security_context.as_ref().and_then(|context| context.se_linux_options.as_ref());
             if let Some(options) = own_options.or(pod_options) {
-                labels.insert(label_of(options));
+                labels.insert(Label::of(options));
             }
         }
         if !is_mounted {
@@ -59,11 +90,6 @@ impl VolumeUser {
         };
         Some(Self { pod: Key::of(pod), volume: volume.to_owned(), label })
     }
-}
-
-fn label_of(options: &SELinuxOptions) -> Label {
-    [&options.user, &options.role, &options.type_, &options.level]
-        .map(|part| part.clone().unwrap_or_default())
 }
 
 /// The property in which two pods differ.
@@ -89,21 +115,18 @@ impl Property {
     }
 
     fn value(self, label: &Label) -> String {
-        match (self, label.iter().all(String::is_empty)) {
-            (Self::ChangePolicy, true) => "Recursive".to_owned(),
-            (Self::ChangePolicy, false) => "MountOption".to_owned(),
-            (Self::Label, true) => String::new(),
-            (Self::Label, false) => label.join(":"),
+        match self {
+            Self::ChangePolicy if label.is_empty() => "Recursive".to_owned(),
+            Self::ChangePolicy => "MountOption".to_owned(),
+            Self::Label if label.is_empty() => String::new(),
+            Self::Label => format!("{}:{}:{}:{}", label.user, label.role, label.type_, label.level),
         }
     }
 
     fn conflicts(self, a: &Label, b: &Label) -> bool {
         match self {
             Self::ChangePolicy => self.value(a) != self.value(b),
-            // A part that is not set may default to the other's, except for the level, which is random.
-            Self::Label => {
-                a[LEVEL] != b[LEVEL] || a.iter().zip(b).any(|(a, b)| a != b && !a.is_empty() && !b.is_empty())
-            }
+            Self::Label => a.conflicts_with(b),
         }
     }
 }
@@ -113,13 +136,13 @@ impl Property {
 pub(crate) enum Finding {
     /// The pod's containers mount the volume with different labels.
     MultipleLabels { pod: Key, volume: String },
-    /// The first pod conflicts with the second. Each comes with its value of the property.
-    Conflict(Property, [(Key, String); 2]),
+    /// The pod's value of a property conflicts with that of another pod.
+    Conflict { property: Property, pod: Key, value: String, other: Key, other_value: String },
 }
 
 impl Finding {
     pub(super) fn pod(&self) -> &Key {
-        let (Self::MultipleLabels { pod, .. } | Self::Conflict(_, [(pod, _), _])) = self;
+        let (Self::MultipleLabels { pod, .. } | Self::Conflict { pod, .. }) = self;
         pod
     }
 
@@ -131,7 +154,7 @@ impl Finding {
                 );
                 EventToRecord::warning(about, "MultipleSELinuxLabels", message)
             }
-            Self::Conflict(property, [(pod, value), (other, other_value)]) => {
+            Self::Conflict { property, pod, value, other, other_value } => {
                 // Nothing is revealed about a pod in another namespace.
                 let name = property.name();
                 let (other, its_value) = if pod.namespace == other.namespace {
@@ -149,7 +172,7 @@ impl Finding {
     }
 
     pub(super) fn sample(&self) -> Option<MetricSample> {
-        let Self::Conflict(property, [(pod, value), (other, other_value)]) = self else { return None };
+        let Self::Conflict { property, pod, value, other, other_value } = self else { return None };
         let labels = [
             ("property", property.name()),
             ("pod1_namespace", pod.namespace.as_str()),
@@ -184,9 +207,13 @@ pub(super) fn find(users: &[VolumeUser]) -> BTreeSet<Finding> {
 
                 let pairs = pods.iter().flat_map(|pod| others.iter().map(move |other| (*pod, *other)));
                 for (pod, other) in pairs.take(MAX_CONFLICTS.saturating_sub(findings.len())) {
-                    let sides =
-                        [(pod.clone(), property.value(label)), (other.clone(), property.value(other_label))];
-                    findings.insert(Finding::Conflict(property, sides));
+                    findings.insert(Finding::Conflict {
+                        property,
+                        pod: pod.clone(),
+                        value: property.value(label),
+                        other: other.clone(),
+                        other_value: property.value(other_label),
+                    });
                 }
             }
         }

@@ -99,15 +99,18 @@ impl Reconcile for Recycler {
         let mut namespaces = self.templates.namespaces().into_iter();
         let existing_namespace =
             namespaces.find(|namespace| self.pods.get(&Key::new(namespace, &name)).is_some());
-        if existing_namespace.is_none()
-            && !self.volumes.get(key).is_some_and(|volume| needs_recycling(&volume))
-        {
+
+        // Every change of a PV ends up here, so the caches decide whether any request is needed.
+        let may_need_recycling = self.volumes.get(key).is_some_and(|volume| needs_recycling(&volume));
+        if existing_namespace.is_none() && !may_need_recycling {
             return Ok(None);
         }
 
         let client = self.informers.client();
         let volume =
             Api::<PersistentVolume>::all(client.clone()).get_opt(&key.name).await?.filter(needs_recycling);
+
+        // A PV that needs no recycling has no template, but its finished pod must still be found and deleted.
         let template_namespace =
             volume.as_ref().and_then(|volume| self.templates.for_volume(volume).metadata.namespace.clone());
         let Some(namespace) = template_namespace.or(existing_namespace) else { return Ok(None) };
