@@ -48,7 +48,12 @@ pub async fn run(
     while shutdown.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_some() {
         if links_refreshed.is_none_or(|at| at.elapsed() >= LINK_REFRESH_INTERVAL) {
             // If the list fails, the last one is better than giving up all addresses.
-            interfaces = ethernet_subnets().unwrap_or(interfaces);
+            match ethernet_subnets() {
+                Ok(listed) => interfaces = listed,
+                Err(error) => {
+                    tracing::debug!(%error, "failed to list the interfaces, keeping the previous list")
+                }
+            }
             links_refreshed = Some(Instant::now());
         }
         announcer.offer(&offered.borrow(), &interfaces);
@@ -57,6 +62,7 @@ pub async fn run(
         let has_won = announcer.elect(Instant::now());
         if has_won || claimed.elapsed() >= CLAIM_INTERVAL {
             claimed = Instant::now();
+            // A lasting failure is logged only once. `io::Error` cannot be compared, so its text is.
             let failure = announcer.claim(claimed).err().map(|error| error.to_string());
             if let Some(error) = &failure
                 && failure != last_error

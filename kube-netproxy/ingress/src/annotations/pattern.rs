@@ -49,9 +49,12 @@ impl PathRegexCache {
 pub(crate) fn regex_literal_prefix(path: &str) -> Option<&str> {
     let index = path.find(['(', '[', '{', '*', '+', '?', '|', '^', '$', '\\'])?;
     let (literal, rest) = path.split_at(index);
+
+    // An alternative outside any group, as in `/a|/b`, need not start with the literal.
     if rest.contains('|') && !rest.contains('(') {
         return Some("");
     }
+    // A dot alone does not make a path a regex, but within one it matches any character.
     if let Some((before_wildcard, _)) = literal.split_once('.') {
         return Some(before_wildcard);
     }

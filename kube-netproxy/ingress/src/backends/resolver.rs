@@ -31,7 +31,15 @@ impl HostResolver {
     /// Resolves a host with the node's resolver, on behalf of `namespace`.
     pub(crate) async fn lookup(&self, namespace: &str, host: &str, port: u16) -> Option<Vec<SocketAddr>> {
         let name = host.to_owned();
-        let lookup = async move { host_network::lookup(&name, port).await.ok() };
+        let lookup = async move {
+            match host_network::lookup(&name, port).await {
+                Ok(addresses) => Some(addresses),
+                Err(error) => {
+                    tracing::debug!(host = name, %error, "failed to resolve a host name");
+                    None
+                }
+            }
+        };
         self.lookup_with(namespace, (host.to_owned(), port), lookup).await
     }
 

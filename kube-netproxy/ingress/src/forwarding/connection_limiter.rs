@@ -91,17 +91,22 @@ impl ConnectionLimiter {
         let number = open.last_number;
         open.evictable.insert(number, EvictableConnection { accepted_at: Instant::now(), shutdown });
 
-        let high = u128::from(self.id_hasher.hash_one((number, 0_u8)));
-        let low = u128::from(self.id_hasher.hash_one((number, 1_u8)));
+        // This connection already holds a permit, but does not count toward the load that sizes its own buffers.
         let others = self.limit.saturating_sub(self.permits.available_permits() + 1);
-        let buffers = BufferSize::for_load(others, self.limit);
         ConnectionSlot {
-            random_id: (high << 64) | low,
-            buffers,
+            random_id: self.random_id(number),
+            buffers: BufferSize::for_load(others, self.limit),
             number,
             limiter: self.clone(),
             _permit: permit,
         }
+    }
+
+    /// Derives the ID of a connection. A hash has only 64 bits, so each half is hashed with its own suffix.
+    fn random_id(&self, number: u64) -> u128 {
+        let high = u128::from(self.id_hasher.hash_one((number, 0_u8)));
+        let low = u128::from(self.id_hasher.hash_one((number, 1_u8)));
+        (high << u64::BITS) | low
     }
 
     fn evict_oldest(&self) {

@@ -16,8 +16,15 @@ use super::upstream::{BoxError, UpstreamBody};
 /// Number of body chunks that a mirrored request may lag behind before it is abandoned.
 const MAX_MIRROR_LAG: usize = 16;
 
-/// Sends body chunks to a mirrored request. `None` marks the end of the body.
-pub(crate) type MirrorSender = mpsc::Sender<Option<Bytes>>;
+/// Sends the body to a mirrored request, which fails if this is dropped before [`MirrorChunk::End`].
+pub(crate) type MirrorSender = mpsc::Sender<MirrorChunk>;
+
+/// A part of a mirrored request's body.
+#[derive(Debug, Clone)]
+pub(crate) enum MirrorChunk {
+    Data(Bytes),
+    End,
+}
 
 /// A request body that copies its chunks to mirrored requests as they are read.
 #[derive(Debug)]
@@ -31,8 +38,8 @@ pub(crate) fn mirror_body(length: Option<u64>) -> (MirrorSender, UpstreamBody) {
     let (sender, mut chunks) = mpsc::channel(MAX_MIRROR_LAG);
     let stream = poll_fn(move |context| {
         chunks.poll_recv(context).map(|chunk| match chunk {
-            Some(Some(data)) => Some(Ok(Frame::data(data))),
-            Some(None) => None,
+            Some(MirrorChunk::Data(data)) => Some(Ok(Frame::data(data))),
+            Some(MirrorChunk::End) => None,
             None => Some(Err(BoxError::from("mirrored request fell behind"))),
         })
     });
@@ -44,8 +51,13 @@ impl TeeBody {
         Self { body, mirrors }
     }
 
-    fn send_to_mirrors(&mut self, chunk: Option<&Bytes>) {
-        self.mirrors.retain(|copy| copy.try_send(chunk.cloned()).is_ok());
+    /// Copies data to the mirrors. One whose queue is full is abandoned, since it must not slow the client down.
+    fn send_to_mirrors(&mut self, data: &Bytes) {
+        self.mirrors.retain(|mirror| mirror.try_send(MirrorChunk::Data(data.clone())).is_ok());
+    }
+
+    fn end_mirrors(&mut self) {
+        self.mirrors.retain(|mirror| mirror.try_send(MirrorChunk::End).is_ok());
     }
 }
 
@@ -61,16 +73,16 @@ impl Body for TeeBody {
         match &frame {
             Some(Ok(frame)) => {
                 if let Some(data) = frame.data_ref() {
-                    self.send_to_mirrors(Some(data));
+                    self.send_to_mirrors(data);
                 }
                 // hyper does not poll again once `is_end_stream` is true, so end the mirrored bodies here.
                 if self.body.is_end_stream() {
-                    self.send_to_mirrors(None);
+                    self.end_mirrors();
                     self.mirrors.clear();
                 }
             }
             Some(Err(_)) => self.mirrors.clear(),
-            None => self.send_to_mirrors(None),
+            None => self.end_mirrors(),
         }
         Poll::Ready(frame.map(|frame| frame.map_err(BoxError::from)))
     }

@@ -45,9 +45,10 @@ pub(crate) struct UpstreamRequest<'a> {
     pub(crate) bandwidth: Option<BandwidthLimit>,
     /// Permits that are held until the response or the upgraded connection has ended.
     pub(crate) permits: Vec<RequestPermit>,
-    /// `Some` with session affinity, holding the index of the endpoint to try first, if any. The response
-    /// then carries the chosen endpoint in its extensions.
-    pub(crate) sticky: Option<Option<usize>>,
+    /// The index of the endpoint to try first. Without one, the endpoints take turns.
+    pub(crate) first_endpoint: Option<usize>,
+    /// Whether the response carries the address of its endpoint in its extensions, for session affinity.
+    pub(crate) reports_endpoint: bool,
 }
 
 impl<'a> UpstreamRequest<'a> {
@@ -67,12 +68,14 @@ impl<'a> UpstreamRequest<'a> {
             body_limit: None,
             bandwidth: None,
             permits: Vec::new(),
-            sticky: None,
+            first_endpoint: None,
+            reports_endpoint: false,
         }
     }
 
     /// Sends the request to one of the backend's endpoints.
     pub(crate) async fn send(self, backend: &Backend, mut request: Request<Incoming>) -> ProxyResponse {
+        // An `ExternalName` has no endpoints until its host is resolved. The wait counts toward its namespace's share.
         let resolved = match &backend.external {
             Some(host) => match self.client_info.pool.reserve(&backend.namespace) {
                 Ok(_permit) => Box::pin(host.resolve(backend)).await,
@@ -97,10 +100,9 @@ impl<'a> UpstreamRequest<'a> {
 
         let (body, exceeded) = upstream_body(body, self.mirrors, self.body_limit);
         let request = Request::from_parts(head, body);
-        match self.client_info.pool.send(backend, self.sticky.flatten(), request, self.response_timeout).await
-        {
+        match self.client_info.pool.send(backend, self.first_endpoint, request, self.response_timeout).await {
             Ok((mut response, endpoint)) => {
-                if self.sticky.is_some() {
+                if self.reports_endpoint {
                     response.extensions_mut().insert(endpoint);
                 }
                 response.body_mut().limit(self.permits, self.bandwidth);

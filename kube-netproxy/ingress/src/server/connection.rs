@@ -36,8 +36,12 @@ pub(crate) use socket::detect_dead_clients;
 
 /// Maximum number of concurrent HTTP/2 streams per connection.
 const MAX_CONCURRENT_STREAMS: u32 = 128;
+/// hyper panics if the limit on its HTTP/1.1 buffer is lower than this.
+const MIN_HTTP1_BUFFER_BYTES: usize = 8192;
 
 impl ClientConnection {
+    /// Serves the connection to its end. The steps that few connections take are boxed, so that they do not inflate
+    /// the future of every connection.
     pub(crate) async fn serve(
         mut self,
         mut stream: TcpStream,
@@ -52,13 +56,18 @@ impl ClientConnection {
             if !is_opaque && self.client_info.origin.is_in(&self.forwarder.config.trusted_proxies) {
                 Box::pin(self.read_proxy_header(&mut stream)).await?;
             }
+
+            // The handshake needs the certificates, which are loaded with the first routes.
             if !self.forwarder.has_routes() {
                 self.shutdown.run_until_cancelled(Box::pin(self.forwarder.wait_for_routes())).await;
             }
+
+            // TLS and HTTPS listeners can share a port, so the relay hands back the connections of the latter.
             if let Some(relay) = relay {
                 let Some(https) = Box::pin(relay.serve(&self, stream)).await? else { return Ok(()) };
                 stream = https;
             }
+
             let tls = match tls {
                 Some(tls) if self.may_request_certificate() => {
                     Some(Box::pin(self.select_acceptor(tls, &stream)).await?)
@@ -89,7 +98,7 @@ impl ClientConnection {
         Ok(())
     }
 
-    /// A Gateway's own address serves no Ingress.
+    /// Whether an Ingress may need a client certificate here. A Gateway's own address serves no Ingress.
     fn may_request_certificate(&self) -> bool {
         self.client_info.listener_key.gateway.is_none()
             && self.forwarder.rules.read().ingresses.has_client_auth()
@@ -185,6 +194,7 @@ impl ClientConnection {
     /// Completes on shutdown, or if the client sends no request within the idle timeout. hyper's header
     /// timeout starts only after it has detected the HTTP version.
     async fn shutdown_or_idle(&self) {
+        // It does not matter which of the two came first: after a shutdown, the second wait ends at once.
         let _ = timeout(self.forwarder.config.idle_timeout, self.shutdown.cancelled()).await;
         if self.client_info.activity.has_sent_request.load(Ordering::Relaxed) {
             self.shutdown.cancelled().await;
@@ -203,7 +213,7 @@ fn http_builder(config: &Config, buffers: BufferSize) -> Builder<TokioExecutor> 
         .header_read_timeout(config.idle_timeout)
         // One contiguous write is cheaper for the kernel than a vectored write.
         .writev(false)
-        .max_buf_size(config.head_bytes.max(8192));
+        .max_buf_size(config.head_bytes.max(MIN_HTTP1_BUFFER_BYTES));
     http.http2()
         .timer(TokioTimer::new())
         .max_concurrent_streams(MAX_CONCURRENT_STREAMS)

@@ -181,12 +181,30 @@ impl ExternalAuth {
         head.headers.insert("x-original-uri", variables.request_uri().parse().ok()?);
         head.headers.insert("x-auth-request-redirect", self.request_redirect.expand(variables).parse().ok()?);
 
-        let backend = tokio::time::timeout(AUTH_TIMEOUT, self.server.backend(&url)).await.ok()??;
+        let Ok(Some(backend)) = tokio::time::timeout(AUTH_TIMEOUT, self.server.backend(&url)).await else {
+            tracing::debug!(
+                host = url.host(),
+                "denying a request, since its auth server could not be resolved"
+            );
+            return None;
+        };
         convert_http_version(&mut head, backend.http2)?;
+
         let request = Request::from_parts(head, UpstreamBody::default());
-        let (mut auth_response, _) = visitor.pool.send(&backend, None, request, AUTH_TIMEOUT).await.ok()?;
-        strip_hop_by_hop(auth_response.headers_mut());
-        Some(auth_response)
+        match visitor.pool.send(&backend, None, request, AUTH_TIMEOUT).await {
+            Ok((mut response, _endpoint)) => {
+                strip_hop_by_hop(response.headers_mut());
+                Some(response)
+            }
+            Err(error) => {
+                tracing::debug!(
+                    host = url.host(),
+                    ?error,
+                    "denying a request, since its auth server did not respond"
+                );
+                None
+            }
+        }
     }
 }
 

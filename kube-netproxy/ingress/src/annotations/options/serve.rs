@@ -102,7 +102,7 @@ impl NginxOptions {
             host_override: host.as_deref(),
             response_timeout: self.response_timeout.unwrap_or(upstream.response_timeout),
             body_limit: self.body_bytes,
-            sticky: hash_key.map(|key| endpoint_for_key(backend, &key)),
+            first_endpoint: hash_key.and_then(|key| endpoint_for_key(backend, &key)),
             bandwidth: self.bandwidth,
             ..upstream
         };
@@ -149,7 +149,8 @@ impl NginxOptions {
         let first = affinity.endpoint_index(backend, request.headers());
         let is_encrypted = upstream.client_info.origin.is_https;
         let others: Vec<_> = affinity.tokens(request.headers()).map(str::to_owned).collect();
-        let mut response = UpstreamRequest { sticky: Some(first), ..upstream }.send(backend, request).await;
+        let upstream = UpstreamRequest { first_endpoint: first, reports_endpoint: true, ..upstream };
+        let mut response = upstream.send(backend, request).await;
 
         // The cookie is set only if the client had none, or if its endpoint did not take the request.
         let pinned = first.and_then(|index| backend.endpoints.get(index));

@@ -117,18 +117,26 @@ impl DestinationInformers {
                 let is_generated = follows_selector(service, &slice) && has_local_targets(&slice);
                 for ip in endpoint_ips(&slice) {
                     let is_internal = networks.contains(ip);
-                    // A port of a node may be the host port of a pod.
-                    if !is_generated
-                        && !is_node_backed
-                        && !is_internal
-                        && (nodes.contains(&ip) || is_local(ip))
-                    {
+
+                    // A port of a node may be the host port of a pod. The cluster's own components are exempt,
+                    // since their endpoints are always nodes.
+                    let is_tenant_chosen = !is_generated && !is_node_backed;
+                    if is_tenant_chosen && !is_internal && (nodes.contains(&ip) || is_local(ip)) {
                         unverified.insert(ip);
                     }
 
                     let may_be_pod = is_internal || (networks.may_contain(ip) && !nodes.contains(&ip));
-                    if may_be_pod && (!is_generated || *claimants.entry(ip).or_insert(namespace) != namespace)
-                    {
+                    if !may_be_pod {
+                        continue;
+                    }
+                    if !is_generated {
+                        unverified.insert(ip);
+                        continue;
+                    }
+
+                    // A pod has one namespace, so if two claim its address, one slice is forged or outdated.
+                    let first_claimant = *claimants.entry(ip).or_insert(namespace);
+                    if first_claimant != namespace {
                         unverified.insert(ip);
                     }
                 }

@@ -293,9 +293,13 @@ impl BackendAddressAuthorizer {
         protocol: &str,
     ) -> Result<(), BackendAddressDenied> {
         let forwarded = self.index().manual_endpoints(address, protocol);
+
+        // A Service that has only manual endpoints is judged by those alone. It has no pods, so its own address
+        // would be refused as unclaimed.
         if forwarded.is_empty() || self.index().pods(address, protocol).next().is_some() {
             self.check_pods(namespace, address, protocol)?;
         }
+
         for endpoint in forwarded {
             if is_forbidden_endpoint(endpoint.ip()) {
                 return Err(BackendAddressDenied::Special);
@@ -357,10 +361,13 @@ impl BackendAddressAuthorizer {
         if !self.may_isolate() {
             return Ok(());
         }
+
+        // A hand-written slice can name a pod that no Service selects, and that only the watch of pods knows.
         let is_backend = self.purpose == Purpose::Backend;
         let watched = if is_backend { self.caches.pods.get(address.ip()) } else { Vec::new() };
         let watched = watched.iter().map(|pod| policy_target(pod, address, protocol));
 
+        // Each namespace that claims the address gives a verdict, unless the pod is known to be another's.
         let mut verdicts = HashMap::<&str, bool>::new();
         for pods in self.index().pods(address, protocol).chain(watched) {
             *verdicts.entry(pods.namespace).or_default() |= self.is_admitted(namespace, &pods);
@@ -369,6 +376,7 @@ impl BackendAddressAuthorizer {
             verdicts.retain(|claimant, _| !self.caches.pods.is_foreign(claimant, address.ip()));
         }
 
+        // An unclaimed address inside the cluster may be an isolated pod, whose policies cannot be evaluated.
         if verdicts.is_empty()
             && is_backend
             && let Some(cause) = self.internal_error(address.ip())

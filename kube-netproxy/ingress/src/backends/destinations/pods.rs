@@ -23,6 +23,8 @@ const BY_IP: &str = "ip";
 const BY_HOST_PORT: &str = "host port";
 /// How long a route rebuild waits for the first list. Until that arrives, no pod is known.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(2);
+/// The seed for the jitter of the watch's backoff. Its value is arbitrary.
+const POD_SEED: u64 = 14;
 
 /// A cache of pods, indexed by IP address and by host port.
 #[derive(Debug, Clone)]
@@ -71,13 +73,16 @@ impl PodsByIp {
         !pods.is_empty() && pods.iter().all(|pod| pod.metadata.namespace.as_deref() != Some(namespace))
     }
 
+    /// Whether the owner of an address is needed, but the first list of pods has not arrived yet.
     pub(super) fn awaits_list(&self, ip: IpAddr) -> bool {
         self.is_tracked(ip) && !self.informer.is_synced()
     }
 
+    /// Notifies `changed` when a pod changes that has a tracked address or a host port.
     pub(super) fn notify_on_change(&self, changed: Arc<Notify>) {
         let tracked = self.tracked.clone();
         self.informer.on_change(move |change| {
+            // A cached status has only addresses. Those and the labels are all that an update can change for a check.
             if let Some(old) = &change.old
                 && let Some(new) = &change.new
                 && old.labels() == new.labels()
@@ -111,8 +116,8 @@ impl PodWatch {
         pods.notify_on_change(changed);
 
         // A finished pod keeps its address in its status while another pod has it.
-        let source =
-            Source::all::<Pod>(client.clone(), 14).fields("status.phase!=Succeeded,status.phase!=Failed");
+        let source = Source::all::<Pod>(client.clone(), POD_SEED)
+            .fields("status.phase!=Succeeded,status.phase!=Failed");
         let informer = pods.informer.clone();
         let task = tokio::spawn(async move { informer.follow(source, decode_labels_and_addresses).await });
         let watch = Self { pods, _task: AbortOnDropHandle::new(task) };

@@ -22,7 +22,11 @@ pub(crate) struct Rates {
 }
 
 /// The times at which a client's two buckets will be empty.
-type Buckets = [Instant; 2];
+#[derive(Debug, Clone, Copy)]
+struct Buckets {
+    per_second: Instant,
+    per_minute: Instant,
+}
 
 /// The buckets of recent clients. Dropping a whole generation forgets the least recent ones without a search.
 #[derive(Debug, Default)]
@@ -38,28 +42,42 @@ impl Rates {
 
     /// Returns the buckets with one more request, unless either would overflow.
     fn add_request(self, mut buckets: Buckets, now: Instant) -> Result<Buckets, LimitExceeded> {
-        let rates = [(self.per_second, Duration::from_secs(1)), (self.per_minute, Duration::from_secs(60))];
-        for (empty_at, (rate, period)) in buckets.iter_mut().zip(rates) {
-            let Some(rate) = rate else { continue };
-            let backlog = empty_at.saturating_duration_since(now);
-            if backlog > period.saturating_mul(self.burst_multiplier) {
-                return Err(LimitExceeded);
-            }
-            *empty_at = now + backlog + period / rate.get();
+        if let Some(rate) = self.per_second {
+            buckets.per_second = self.fill(buckets.per_second, rate, Duration::from_secs(1), now)?;
+        }
+        if let Some(rate) = self.per_minute {
+            buckets.per_minute = self.fill(buckets.per_minute, rate, Duration::from_secs(60), now)?;
         }
         Ok(buckets)
+    }
+
+    /// Adds a request to a bucket that leaks `rate` requests per `period`, and returns when it will then be empty.
+    fn fill(
+        self,
+        empty_at: Instant,
+        rate: NonZeroU32,
+        period: Duration,
+        now: Instant,
+    ) -> Result<Instant, LimitExceeded> {
+        let backlog = empty_at.saturating_duration_since(now);
+        if backlog > period.saturating_mul(self.burst_multiplier) {
+            return Err(LimitExceeded);
+        }
+        Ok(now + backlog + period / rate.get())
     }
 }
 
 impl RateLimiter {
     /// Counts a request, unless it is refused.
     pub(super) fn admit(&mut self, rates: Rates, client: IpAddr, now: Instant) -> Result<(), LimitExceeded> {
+        // The client is taken out first, so that it ends up in the current generation even if a new one starts.
         let known = self.current.remove(&client).or_else(|| self.previous.remove(&client));
         if self.current.len() >= MAX_CLIENTS / 2 {
             self.previous = std::mem::take(&mut self.current);
         }
 
-        let buckets = self.current.entry(client).or_insert(known.unwrap_or([now; 2]));
+        let empty = Buckets { per_second: now, per_minute: now };
+        let buckets = self.current.entry(client).or_insert(known.unwrap_or(empty));
         *buckets = rates.add_request(*buckets, now)?;
         Ok(())
     }

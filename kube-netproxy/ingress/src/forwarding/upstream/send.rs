@@ -71,8 +71,11 @@ impl<I: Iterator<Item = SocketAddr>> Attempts<'_, I> {
         let retries = self.backend.retries;
         let mut failure = UpstreamError::Unreachable;
         while let Some(endpoint) = self.endpoints.next() {
-            let mut has_sent = false;
             let key = ConnectionPoolKey::new(self.backend, endpoint);
+
+            // Only the first attempt takes an idle connection, since that may send the request twice. Once this
+            // endpoint may have received it, going on to another has to count as a new attempt.
+            let mut has_sent = false;
             if self.count == 1
                 && let Some(pooled) = self.pool.take(&key)
             {
@@ -100,9 +103,11 @@ impl<I: Iterator<Item = SocketAddr>> Attempts<'_, I> {
 
             let may_skip = if error.is::<Elapsed>() { retries.on_timeout } else { retries.on_error };
             if !may_skip {
+                // The caller cannot tell a connect timeout from other failures, so this keeps it from retrying.
                 self.request = None;
+                break;
             }
-            if has_sent || !may_skip {
+            if has_sent {
                 break;
             }
         }
@@ -124,6 +129,7 @@ impl<I: Iterator<Item = SocketAddr>> Attempts<'_, I> {
             }
             Err(mut failure) => {
                 tracing::debug!(%endpoint, error = %failure.error(), "upstream request failed");
+                // A request of which nothing was written can be sent again, whatever its method and body.
                 if let Some(unsent) = failure.take_message() {
                     self.request = Some(unsent);
                 }

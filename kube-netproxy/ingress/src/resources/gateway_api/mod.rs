@@ -32,9 +32,9 @@ pub(crate) trait GatewayApiSpec:
 {
     const KIND: &'static str;
     const PLURAL: &'static str;
-    const SHORT_NAMES: &'static [&'static str];
+    const SHORT_NAMES: &'static [&'static str] = &[];
     /// The versions of the standard channel, beginning with [`Self::VERSION`].
-    const SERVED_VERSIONS: &'static [&'static str];
+    const SERVED_VERSIONS: &'static [&'static str] = &["v1"];
     /// The version that is stored, and that the proxy reads.
     const VERSION: &'static str = Self::SERVED_VERSIONS[0];
 }
@@ -83,29 +83,63 @@ impl<S: GatewayApiSpec> Resource for GatewayApiObject<S> {
     }
 }
 
-/// Implements `GatewayApiSpec` for each spec type, with its kind, plural, versions and short names.
-macro_rules! kinds {
-    ($($spec:ident: $kind:literal, $plural:literal, $versions:expr, $short:expr;)*) => {
-        $(impl GatewayApiSpec for $spec {
-            const KIND: &'static str = $kind;
-            const PLURAL: &'static str = $plural;
-            const SHORT_NAMES: &'static [&'static str] = &$short;
-            const SERVED_VERSIONS: &'static [&'static str] = &$versions;
-        })*
-    };
+impl GatewayApiSpec for GatewayClassSpec {
+    const KIND: &'static str = "GatewayClass";
+    const PLURAL: &'static str = "gatewayclasses";
+    const SHORT_NAMES: &'static [&'static str] = &["gc"];
+    const SERVED_VERSIONS: &'static [&'static str] = &["v1", "v1beta1"];
 }
 
-kinds! {
-    GatewayClassSpec: "GatewayClass", "gatewayclasses", ["v1", "v1beta1"], ["gc"];
-    GatewaySpec: "Gateway", "gateways", ["v1", "v1beta1"], ["gtw"];
-    ListenerSetSpec: "ListenerSet", "listenersets", ["v1"], ["lset"];
-    HttpRouteSpec: "HTTPRoute", "httproutes", ["v1", "v1beta1"], [];
-    GrpcRouteSpec: "GRPCRoute", "grpcroutes", ["v1"], [];
-    TlsRouteSpec: "TLSRoute", "tlsroutes", ["v1"], [];
-    TcpRouteSpec: "TCPRoute", "tcproutes", ["v1"], [];
-    UdpRouteSpec: "UDPRoute", "udproutes", ["v1"], [];
-    ReferenceGrantSpec: "ReferenceGrant", "referencegrants", ["v1beta1", "v1"], ["refgrant"];
-    BackendTlsPolicySpec: "BackendTLSPolicy", "backendtlspolicies", ["v1"], ["btlspolicy"];
+impl GatewayApiSpec for GatewaySpec {
+    const KIND: &'static str = "Gateway";
+    const PLURAL: &'static str = "gateways";
+    const SHORT_NAMES: &'static [&'static str] = &["gtw"];
+    const SERVED_VERSIONS: &'static [&'static str] = &["v1", "v1beta1"];
+}
+
+impl GatewayApiSpec for ListenerSetSpec {
+    const KIND: &'static str = "ListenerSet";
+    const PLURAL: &'static str = "listenersets";
+    const SHORT_NAMES: &'static [&'static str] = &["lset"];
+}
+
+impl GatewayApiSpec for HttpRouteSpec {
+    const KIND: &'static str = "HTTPRoute";
+    const PLURAL: &'static str = "httproutes";
+    const SERVED_VERSIONS: &'static [&'static str] = &["v1", "v1beta1"];
+}
+
+impl GatewayApiSpec for GrpcRouteSpec {
+    const KIND: &'static str = "GRPCRoute";
+    const PLURAL: &'static str = "grpcroutes";
+}
+
+impl GatewayApiSpec for TlsRouteSpec {
+    const KIND: &'static str = "TLSRoute";
+    const PLURAL: &'static str = "tlsroutes";
+}
+
+impl GatewayApiSpec for TcpRouteSpec {
+    const KIND: &'static str = "TCPRoute";
+    const PLURAL: &'static str = "tcproutes";
+}
+
+impl GatewayApiSpec for UdpRouteSpec {
+    const KIND: &'static str = "UDPRoute";
+    const PLURAL: &'static str = "udproutes";
+}
+
+impl GatewayApiSpec for ReferenceGrantSpec {
+    const KIND: &'static str = "ReferenceGrant";
+    const PLURAL: &'static str = "referencegrants";
+    const SHORT_NAMES: &'static [&'static str] = &["refgrant"];
+    const SERVED_VERSIONS: &'static [&'static str] = &["v1beta1", "v1"];
+}
+
+impl GatewayApiSpec for BackendTlsPolicySpec {
+    const KIND: &'static str = "BackendTLSPolicy";
+    const PLURAL: &'static str = "backendtlspolicies";
+    const SHORT_NAMES: &'static [&'static str] = &["btlspolicy"];
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]

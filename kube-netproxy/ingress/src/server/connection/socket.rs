@@ -20,10 +20,16 @@ const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) fn detect_dead_clients(listener: &TcpListener, limit: Duration) -> io::Result<()> {
     use rustix::net::sockopt;
 
-    let limit = limit.clamp(Duration::from_secs(6), Duration::from_secs(3600));
+    const PROBES: u32 = 3;
+    /// The kernel counts the keepalive times in whole seconds, so this leaves one second between the probes.
+    const MIN_LIMIT: Duration = Duration::from_secs(6);
+    const MAX_LIMIT: Duration = Duration::from_secs(3600);
+
+    // A silent connection is left alone for half of the limit, and probed during the other half.
+    let limit = limit.clamp(MIN_LIMIT, MAX_LIMIT);
     sockopt::set_socket_keepalive(listener, true)?;
     sockopt::set_tcp_keepidle(listener, limit / 2)?;
-    sockopt::set_tcp_keepintvl(listener, limit / 6)?;
+    sockopt::set_tcp_keepintvl(listener, limit / (2 * PROBES))?;
     Ok(sockopt::set_tcp_user_timeout(listener, limit.as_millis().try_into().unwrap_or(u32::MAX))?)
 }
 
@@ -36,6 +42,8 @@ pub(crate) fn detect_dead_clients(_: &TcpListener, _: Duration) -> io::Result<()
 /// then loses a response that it has not read yet (RFC 9112, 9.6).
 pub(super) async fn linger(mut stream: TcpStream) {
     let mut buffer = vec![0; 16 * 1024];
+
+    // The connection closes next in any case, so an error or a timeout only ends the wait.
     _ = stream.shutdown().await;
     let discard =
         async { while let Ok(Ok(1..)) = timeout(LINGER_TIMEOUT, stream.read(&mut buffer)).await {} };
@@ -43,22 +51,29 @@ pub(super) async fn linger(mut stream: TcpStream) {
 }
 
 /// A stream that is given back to its owner when it is dropped, since hyper does not return it.
-pub(super) struct LentStream(Option<(TcpStream, oneshot::Sender<TcpStream>)>);
+pub(super) struct LentStream(Option<Loan>);
+
+struct Loan {
+    stream: TcpStream,
+    owner: oneshot::Sender<TcpStream>,
+}
 
 impl LentStream {
     pub(super) fn new(stream: TcpStream) -> (Self, oneshot::Receiver<TcpStream>) {
         let (owner, returned) = oneshot::channel();
-        (Self(Some((stream, owner))), returned)
+        (Self(Some(Loan { stream, owner })), returned)
     }
 
     fn stream(&mut self) -> Pin<&mut TcpStream> {
-        Pin::new(&mut self.0.as_mut().expect("the stream is taken only on drop").0)
+        let loan = self.0.as_mut().expect("the stream is taken only on drop");
+        Pin::new(&mut loan.stream)
     }
 }
 
 impl Drop for LentStream {
     fn drop(&mut self) {
-        if let Some((stream, owner)) = self.0.take() {
+        if let Some(Loan { stream, owner }) = self.0.take() {
+            // An upgraded connection outlives its owner, and is then simply closed.
             _ = owner.send(stream);
         }
     }

@@ -58,6 +58,7 @@ impl UdpRelay {
         loop {
             tokio::select! {
                 received = self.socket.recv_from(&mut buffer) => {
+                    // The socket serves all clients, so a failure with one datagram must not stop it.
                     let Ok((length, client)) = received else { continue };
                     if let Err(error) = self.forward(client, &buffer[..length]).await {
                         tracing::debug!(%client, %error, "dropped a datagram");
@@ -91,13 +92,19 @@ impl UdpRelay {
     async fn open_flow(&mut self, client: SocketAddr, rule: &StreamRule) -> Result<Flow, BoxError> {
         let backend = rule.pick_backend().ok_or("the route has no valid backend")?;
         let endpoint = backend.endpoints_from(None).next().ok_or("the service has no endpoints")?;
-        let permit = self.limits.try_acquire().or_else(|| {
-            self.evict_least_recently_used();
-            self.limits.try_acquire()
-        });
-        let permit = permit.ok_or("too many UDP flows")?;
+        let permit = match self.limits.try_acquire() {
+            Some(permit) => permit,
+            None => {
+                self.evict_least_recently_used();
+                self.limits.try_acquire().ok_or("too many UDP flows")?
+            }
+        };
+
+        // Each flow has a socket of its own, which tells whose client a reply is for.
         let upstream = Arc::new(connect_udp(endpoint).await?);
         let activity = Arc::new(LastActivity::now());
+
+        // The end of this task marks the flow as expired.
         let idle_timeout = self.forwarder.config.udp_idle_timeout;
         let from = upstream.clone();
         let to = self.socket.clone();
@@ -134,10 +141,14 @@ async fn relay_replies(
         match upstream.try_recv_buf(&mut datagram) {
             Ok(_) => {
                 activity.touch();
+                // Any datagram may be lost, so one that cannot be sent does not end the flow.
                 _ = listener.send_to(&datagram, client).await;
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-            Err(_) => return,
+            Err(error) => {
+                tracing::debug!(%client, %error, "ending a UDP flow, since receiving from its endpoint failed");
+                return;
+            }
         }
     }
 }
