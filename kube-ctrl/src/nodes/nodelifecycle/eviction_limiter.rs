@@ -41,8 +41,15 @@ fn counts_for_zone_health(node: &Node) -> bool {
 /// are not indexed.
 pub(super) const BY_HEALTH: &str = "health";
 
+// The cluster-wide keys of the `BY_HEALTH` index.
+const READY: &str = "ready";
+const FAILING: &str = "failing";
+
+/// A zone with fewer failing nodes keeps the normal eviction rate, whatever share of the zone they are.
+const MIN_FAILING_NODES_IN_UNHEALTHY_ZONE: usize = 3;
+
 pub(super) fn health_index_keys(node: &Node) -> Vec<String> {
-    let health = if nodes::is_ready(node) { "ready" } else { "failing" };
+    let health = if nodes::is_ready(node) { READY } else { FAILING };
     if counts_for_zone_health(node) {
         vec![health.to_owned(), zone_health_key(node, health)]
     } else {
@@ -67,15 +74,15 @@ impl EvictionLimiter {
         count: impl Fn(&str) -> usize,
         now: Timestamp,
     ) -> EvictionDecision {
-        if count("ready") == 0 && count("failing") > 0 {
+        if count(READY) == 0 && count(FAILING) > 0 {
             return EvictionDecision::Disabled;
         }
         if taints::has_required_no_execute_taint(node) {
             return EvictionDecision::Allowed;
         }
 
-        let ready = count(&zone_health_key(node, "ready"));
-        let failing = count(&zone_health_key(node, "failing"));
+        let ready = count(&zone_health_key(node, READY));
+        let failing = count(&zone_health_key(node, FAILING));
         // A rate of zero gives an infinite interval, so nothing is evicted.
         let Ok(interval) = Duration::try_from_secs_f64(self.zone_rate(ready, failing).recip()) else {
             return EvictionDecision::RateLimited;
@@ -93,8 +100,9 @@ impl EvictionLimiter {
     fn zone_rate(&self, ready: usize, failing: usize) -> f64 {
         let size = ready + failing;
         // A zone without any ready node has the normal rate, since other zones are known to be healthy.
-        let is_partly_down =
-            ready > 0 && failing > 2 && failing as f64 >= size as f64 * self.rates.unhealthy_zone_threshold;
+        let is_partly_down = ready > 0
+            && failing >= MIN_FAILING_NODES_IN_UNHEALTHY_ZONE
+            && failing as f64 >= size as f64 * self.rates.unhealthy_zone_threshold;
 
         if !is_partly_down {
             self.rates.node_eviction_rate
