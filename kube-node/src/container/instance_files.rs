@@ -33,10 +33,15 @@ pub(crate) async fn remove_instance_files(
 /// Removes as many of the files as possible, and returns the first error.
 fn remove_obsolete(dirs: &[PathBuf], is_obsolete: impl Fn(u32) -> bool) -> io::Result<()> {
     let mut result = Ok(());
-    for (attempt, path) in dirs.iter().flat_map(|dir| instance_files(dir)) {
-        if is_obsolete(attempt) {
-            let removed = ignore_missing(fs::remove_file(path));
-            result = result.and(removed);
+    for dir in dirs {
+        // A container that never started has no directories, and what cannot be listed cannot be removed.
+        let Ok(entries) = fs::read_dir(dir) else { continue };
+        for entry in entries.flatten() {
+            let attempt = entry.file_name().to_str().and_then(parse_attempt);
+            if attempt.is_some_and(&is_obsolete) {
+                let removed = ignore_missing(fs::remove_file(entry.path()));
+                result = result.and(removed);
+            }
         }
     }
     result
@@ -65,11 +70,6 @@ async fn run_removal(
 /// Returns whether `dir` holds nothing but one directory per container with the files of its instances.
 pub(crate) fn holds_only_instance_files(dir: &Path) -> bool {
     holds_only(dir, |container| holds_only(&dir.join(container), |file| parse_attempt(file).is_some()))
-}
-
-fn instance_files(dir: &Path) -> impl Iterator<Item = (u32, PathBuf)> + use<> {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    entries.filter_map(|entry| Some((parse_attempt(entry.file_name().to_str()?)?, entry.path())))
 }
 
 /// Parses the attempt number from the name of a termination message (`3`), a log (`3.log`), a rotated log

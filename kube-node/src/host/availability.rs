@@ -123,6 +123,13 @@ impl Availability {
     }
 }
 
+/// The available amount and total capacity of a filesystem's bytes and inodes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct FsAvailability {
+    pub(crate) bytes: Availability,
+    pub(crate) inodes: Availability,
+}
+
 /// Returns the host's available and total memory, in bytes.
 pub(crate) fn memory_availability() -> Availability {
     Availability {
@@ -133,22 +140,22 @@ pub(crate) fn memory_availability() -> Availability {
 
 /// Returns the available bytes and inodes of the filesystem that contains `path` or its nearest existing ancestor.
 /// A filesystem that cannot be measured has no capacity.
-pub(crate) fn disk_availability(path: &Path) -> [Availability; 2] {
+pub(crate) fn disk_availability(path: &Path) -> FsAvailability {
     let existing = path.ancestors().find(|ancestor| ancestor.exists()).unwrap_or(Path::new("/"));
     let Ok(stats) = rustix::fs::statvfs(existing) else {
-        return [Availability::default(); 2];
+        return FsAvailability::default();
     };
 
     let block_size = stats.f_frsize;
     let bytes =
         Availability { available: stats.f_bavail * block_size, capacity: stats.f_blocks * block_size };
     let inodes = Availability { available: stats.f_favail, capacity: stats.f_files };
-    [bytes, inodes]
+    FsAvailability { bytes, inodes }
 }
 
 /// Returns the available bytes and inodes of the runtime's image filesystem. Falls back to `root` if the
 /// runtime reports no path that this process can see.
-pub(crate) async fn image_fs_availability(images: &dyn ImageService, root: &Path) -> [Availability; 2] {
+pub(crate) async fn image_fs_availability(images: &dyn ImageService, root: &Path) -> FsAvailability {
     let reported = image_fs_path(images).await;
     let root = root.to_owned();
     tokio::task::spawn_blocking(move || match reported {
@@ -176,18 +183,18 @@ pub(crate) async fn read_disk_signals(images: &dyn ImageService, root: &Path) ->
 }
 
 fn measure_disks(root: &Path, image_fs: Option<&Path>) -> SignalObservations {
-    let [bytes, inodes] = disk_availability(root);
+    let node_fs = disk_availability(root);
 
     // Two readings of a disk that is filling quickly would look like two disks.
-    let [image_bytes, image_inodes] = match image_fs {
+    let image_fs = match image_fs {
         Some(path) if path.exists() && !are_on_same_filesystem(root, path) => disk_availability(path),
-        _ => [bytes, inodes],
+        _ => node_fs,
     };
     SignalObservations {
-        node_fs_bytes: bytes,
-        node_fs_inodes: inodes,
-        image_fs_bytes: image_bytes,
-        image_fs_inodes: image_inodes,
+        node_fs_bytes: node_fs.bytes,
+        node_fs_inodes: node_fs.inodes,
+        image_fs_bytes: image_fs.bytes,
+        image_fs_inodes: image_fs.inodes,
         ..SignalObservations::default()
     }
 }
@@ -201,14 +208,12 @@ pub(crate) fn are_on_same_filesystem(one: &Path, other: &Path) -> bool {
         return true;
     }
 
-    let [one_bytes, _] = disk_availability(one);
-    let [other_bytes, _] = disk_availability(other);
-    one_bytes.is_same_filesystem(other_bytes)
+    disk_availability(one).bytes.is_same_filesystem(disk_availability(other).bytes)
 }
 
 /// Returns the available bytes and inodes of the filesystem with the writable layers, if the runtime keeps them
 /// apart from its images.
-pub(crate) async fn container_fs_availability(images: &dyn ImageService) -> Option<[Availability; 2]> {
+pub(crate) async fn container_fs_availability(images: &dyn ImageService) -> Option<FsAvailability> {
     let path = image_usage(images).await?.container_fs?;
     tokio::task::spawn_blocking(move || if path.exists() { Some(disk_availability(&path)) } else { None })
         .await

@@ -37,7 +37,7 @@ impl MachineInfo {
             capacity: Capacity {
                 cpu_millis: std::thread::available_parallelism().map_or(1, |n| n.get() as i64) * 1000,
                 memory_bytes: read_meminfo("MemTotal:"),
-                disk_bytes: i64::try_from(disk_availability(root)[0].capacity).unwrap_or(i64::MAX),
+                disk_bytes: i64::try_from(disk_availability(root).bytes.capacity).unwrap_or(i64::MAX),
             },
         }
     }

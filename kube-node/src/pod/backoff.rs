@@ -20,19 +20,31 @@ pub(crate) struct Backoff {
 impl Backoff {
     /// Returns the end of the backoff after a failure at `failed`, or `None` if a retry may start immediately.
     pub(crate) fn retry_at(entry: Option<&Self>, failed: Timestamp, now: Timestamp) -> Option<Timestamp> {
-        let entry = entry.filter(|e| failed.duration_since(e.updated) <= RESET_AFTER)?;
-        let until = failed + entry.delay;
+        let entry = entry?;
+        if entry.is_expired_at(failed) {
+            return None;
+        }
+
         // A failure time well in the future means that the clock was set back, so do not wait.
-        (failed - INITIAL_DELAY..until).contains(&now).then_some(until)
+        if now < failed - INITIAL_DELAY {
+            return None;
+        }
+
+        let until = failed + entry.delay;
+        if now < until { Some(until) } else { None }
     }
 
     /// Returns the backoff state after another attempt at `now`.
     pub(crate) fn next(entry: Option<&Self>, now: Timestamp) -> Self {
-        let delay = match entry.filter(|e| now.duration_since(e.updated) <= RESET_AFTER) {
-            None => INITIAL_DELAY,
-            Some(entry) => (entry.delay * 2).min(MAX_DELAY),
+        let delay = match entry {
+            Some(entry) if !entry.is_expired_at(now) => (entry.delay * 2).min(MAX_DELAY),
+            _ => INITIAL_DELAY,
         };
         Self { delay, updated: now }
+    }
+
+    fn is_expired_at(&self, time: Timestamp) -> bool {
+        time.duration_since(self.updated) > RESET_AFTER
     }
 
     /// Limits the delay to `max`.

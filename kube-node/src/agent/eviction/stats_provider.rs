@@ -228,12 +228,12 @@ impl EvictionStatsProvider for HostStatsProvider {
     }
 
     async fn has_layers_on_node_fs(&self) -> bool {
-        let Some([layers, _]) = container_fs_availability(&*self.runtime.images()).await else {
+        let Some(layers) = container_fs_availability(&*self.runtime.images()).await else {
             return false;
         };
         let root = self.config.root_dir.clone();
         let node_fs = tokio::task::spawn_blocking(move || disk_availability(&root)).await;
-        node_fs.is_ok_and(|[bytes, _]| bytes.is_same_filesystem(layers))
+        node_fs.is_ok_and(|node_fs| node_fs.bytes.is_same_filesystem(layers.bytes))
     }
 
     async fn usage(&self, resource: EvictionResource) -> Result<Vec<PodSummary>> {

@@ -124,8 +124,8 @@ impl ImageGcManager {
     }
 
     async fn check_disk(&mut self) {
-        let [bytes, _inodes] = image_fs_availability(&*self.runtime.images(), &self.config.root_dir).await;
-        if let Err(error) = self.garbage_collect(bytes).await {
+        let image_fs = image_fs_availability(&*self.runtime.images(), &self.config.root_dir).await;
+        if let Err(error) = self.garbage_collect(image_fs.bytes).await {
             tracing::warn!(%error, "image garbage collection failed, retrying at the next check");
             self.emit_warning("ImageGCFailed", error.to_string());
         }

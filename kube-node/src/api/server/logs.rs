@@ -1,3 +1,5 @@
+//! The `/containerLogs/NAMESPACE/POD/CONTAINER` endpoint, which streams a container's log.
+
 use std::convert::Infallible;
 use std::path::PathBuf;
 

@@ -1,3 +1,5 @@
+//! Parses a request's method and URL into an endpoint, and says which permission that endpoint needs.
+
 use http::{Method, StatusCode, Uri};
 use kube_api_values::url;
 use kube_shared_telemetry::zpages::ZPage;

@@ -1,3 +1,5 @@
+//! The `/stats/summary` and `/metrics` endpoints.
+
 use http::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
 use http::{HeaderMap, Response};
 use http_body_util::{BodyExt, Full};

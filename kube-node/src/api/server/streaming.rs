@@ -71,10 +71,7 @@ impl StreamingServer {
 
     /// Registers `session` and returns a single-use URL that opens it.
     pub(crate) fn prepare(&self, session: PendingStreamingSession) -> Result<String> {
-        let unavailable =
-            |reason: &str| Error::Unavailable { what: "streaming server", reason: reason.into() };
-        let token = ring::rand::generate::<[u8; 16]>(&ring::rand::SystemRandom::new());
-        let token = BASE64_URL_SAFE_NO_PAD.encode(token.map_err(|_| unavailable("no randomness"))?.expose());
+        let token = random_token()?;
         let path = match &session {
             PendingStreamingSession::Exec(_, request) if request.command.is_empty() => {
                 format!("/attach/{token}")
@@ -82,6 +79,8 @@ impl StreamingServer {
             PendingStreamingSession::Exec(..) => format!("/exec/{token}"),
             PendingStreamingSession::PortForward(..) => format!("/portforward/{token}"),
         };
+
+        // No timer removes the sessions that were never opened, so they are dropped here.
         let mut prepared = self.prepared.lock();
         prepared.retain(|_, (since, _)| since.elapsed() < URL_TTL);
         if prepared.values().map(|(_, session)| session.size()).sum::<usize>() >= MAX_PREPARED_BYTES {
@@ -152,6 +151,18 @@ impl StreamingServer {
             ),
         }
     }
+}
+
+/// Returns 128 random bits in a form that is safe in a URL path.
+fn random_token() -> Result<String> {
+    // ring's error has no details to keep.
+    let random = ring::rand::generate::<[u8; 16]>(&ring::rand::SystemRandom::new())
+        .map_err(|_| unavailable("no randomness"))?;
+    Ok(BASE64_URL_SAFE_NO_PAD.encode(random.expose()))
+}
+
+fn unavailable(reason: &str) -> Error {
+    Error::Unavailable { what: "streaming server", reason: reason.to_owned() }
 }
 
 fn error_response(error: &Error) -> Response<Body> {

@@ -19,7 +19,7 @@ use super::summary::{
     ProcessStats, PvcReference, RuntimeStats, Summary, SwapStats, VolumeSummary,
 };
 use crate::{
-    host::availability::Availability,
+    host::availability::FsAvailability,
     pod::{stored::CompressiblePod, uid::PodUid},
     seam::{ContainerStats, FsUsage, NodeStats},
     storage::volumes::{claim_name, is_ephemeral_storage},
@@ -48,17 +48,17 @@ pub(super) struct SummaryInputs {
 #[derive(Debug, Clone, Default)]
 pub(super) struct DiskStats {
     /// The capacity and free space of the node's filesystem, in bytes and inodes.
-    pub(super) disk: [Availability; 2],
+    pub(super) disk: FsAvailability,
     /// The image filesystem, if it was measured separately.
-    pub(super) image_disk: Option<[Availability; 2]>,
+    pub(super) image_disk: Option<FsAvailability>,
     /// The filesystem of the writable layers, if it is not the image filesystem.
-    pub(super) container_disk: Option<[Availability; 2]>,
+    pub(super) container_disk: Option<FsAvailability>,
     pub(super) images: FsUsage,
     pub(super) pods: HashMap<PodUid, Arc<PodDiskUsage>>,
 }
 
 impl DiskStats {
-    fn container_fs(&self) -> [Availability; 2] {
+    fn container_fs(&self) -> FsAvailability {
         self.container_disk.or(self.image_disk).unwrap_or(self.disk)
     }
 }
@@ -108,8 +108,8 @@ impl SummaryInputs {
 
     /// Builds the stats of a filesystem. The used bytes and inodes come from `content`, or from the whole
     /// filesystem if it is `None`.
-    fn fs_stats(&self, filesystem: &[Availability; 2], content: Option<DirUsage>) -> FsStats {
-        let [bytes, inodes] = filesystem;
+    fn fs_stats(&self, filesystem: &FsAvailability, content: Option<DirUsage>) -> FsStats {
+        let FsAvailability { bytes, inodes } = filesystem;
         let content = content.unwrap_or(DirUsage {
             bytes: bytes.capacity.saturating_sub(bytes.available),
             files: inodes.capacity.saturating_sub(inodes.available),
@@ -218,7 +218,7 @@ impl SummaryInputs {
             details.pods.get(pod.pod_ref.uid.as_str()).map_or(&[][..], |on_disk| &on_disk.volumes);
         let mut ephemeral = DirUsage::default();
 
-        for VolumeDiskUsage { name, content, left } in volume_usage {
+        for VolumeDiskUsage { name, content, filesystem } in volume_usage {
             let mut claim = None;
             if let Some(api_pod) = api_pod
                 && let Some(volume) = find_volume(api_pod, name)
@@ -230,7 +230,7 @@ impl SummaryInputs {
                 }
             }
 
-            let disk = self.fs_stats(left, Some(*content));
+            let disk = self.fs_stats(filesystem, Some(*content));
             pod.volume.push(VolumeSummary { disk, name: name.clone(), claim });
         }
 

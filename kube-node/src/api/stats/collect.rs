@@ -81,6 +81,8 @@ impl StatsCollector {
         let all_containers = ContainerFilter::default();
         let stats = match scope {
             SummaryScope::All => {
+                // This scope makes the runtime measure the writable layers. The lock keeps that from overlapping
+                // with another request's measurement of the disks.
                 let _guard = self.disks.lock().await;
                 self.runtime.stats(&all_containers, StatsScope::All).await?
             }

@@ -10,7 +10,7 @@ use crate::{
     Error, Result,
     config::Config,
     host::{
-        availability::{Availability, disk_availability},
+        availability::{Availability, FsAvailability, disk_availability},
         blocking::blocking,
     },
     pod::{config::log_dir, uid::PodUid},
@@ -37,7 +37,7 @@ pub(super) struct PodDiskUsage {
 pub(super) struct VolumeDiskUsage {
     pub(super) name: String,
     pub(super) content: DirUsage,
-    pub(super) left: [Availability; 2],
+    pub(super) filesystem: FsAvailability,
 }
 
 /// Disk usage by pod UID.
@@ -137,7 +137,7 @@ fn from_driver_stats(name: String, stats: &VolumeStats) -> VolumeDiskUsage {
     let inodes =
         Availability { capacity: stats.inodes, available: stats.inodes.saturating_sub(stats.inodes_used) };
     let content = DirUsage { bytes: stats.used_bytes, files: stats.inodes_used };
-    VolumeDiskUsage { name, content, left: [bytes, inodes] }
+    VolumeDiskUsage { name, content, filesystem: FsAvailability { bytes, inodes } }
 }
 
 /// Measures a pod's logs and volumes. A directory that cannot be read is left out, since the pod may be starting
@@ -162,7 +162,7 @@ fn measure_pod(
 
     for (name, path) in measured_volume_paths(&PodDirs::new(&config.root_dir, &pod.uid)) {
         if let Ok(content) = measure_dir(&path) {
-            usage.volumes.push(VolumeDiskUsage { name, content, left: disk_availability(&path) });
+            usage.volumes.push(VolumeDiskUsage { name, content, filesystem: disk_availability(&path) });
         }
     }
     for (name, stats) in driver_stats {
@@ -173,7 +173,7 @@ fn measure_pod(
 }
 
 /// Returns the capacity and free space of the filesystem that holds the kubelet's root directory.
-pub(super) async fn root_dir_fs(config: &Arc<Config>) -> Result<[Availability; 2]> {
+pub(super) async fn root_dir_fs(config: &Arc<Config>) -> Result<FsAvailability> {
     let config = Arc::clone(config);
     blocking(move || Ok(disk_availability(&config.root_dir))).await
 }

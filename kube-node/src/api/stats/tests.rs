@@ -16,7 +16,7 @@ use super::disk_usage::{PodDiskUsage, VolumeDiskUsage};
 use super::prometheus::{kubelet_metrics, resource_metrics};
 use super::summary::{ContainerCgroupStats, InterfaceStats};
 use crate::{
-    host::availability::Availability,
+    host::availability::{Availability, FsAvailability},
     pod::stored::CompressiblePod,
     seam::{ContainerId, ContainerState, ContainerStats, ContainerStatus, FsUsage, PodRef},
 };
@@ -60,14 +60,16 @@ fn inputs() -> SummaryInputs {
 }
 
 fn details(name: &str, volume: DirUsage) -> DiskStats {
-    let left =
-        [Availability { available: 700, capacity: 1000 }, Availability { available: 80, capacity: 100 }];
-    let volumes = vec![VolumeDiskUsage { name: name.into(), content: volume, left }];
+    let filesystem = FsAvailability {
+        bytes: Availability { available: 700, capacity: 1000 },
+        inodes: Availability { available: 80, capacity: 100 },
+    };
+    let volumes = vec![VolumeDiskUsage { name: name.into(), content: volume, filesystem }];
     let logs = HashMap::from([("a".to_owned(), DirUsage { bytes: 7, files: 1 })]);
     let on_disk = PodDiskUsage { at: time(AT), logs, volumes };
     let images = FsUsage { used_bytes: 200, inodes_used: 0 };
     DiskStats {
-        disk: left,
+        disk: filesystem,
         image_disk: None,
         container_disk: None,
         images,

@@ -85,25 +85,27 @@ pub(super) fn is_restricted(name: &str) -> bool {
 /// other field.
 fn supported_values(name: &str) -> Option<(Vec<Value>, &'static str)> {
     let (values, reason) = match name {
-        "cpuCFSQuota" => (json!([true]), "CPU limits are always enforced"),
+        "cpuCFSQuota" => (vec![json!(true)], "CPU limits are always enforced"),
         "enableControllerAttachDetach" => {
-            (json!([true]), "volumes are attached by the attach/detach controller")
+            (vec![json!(true)], "volumes are attached by the attach/detach controller")
         }
-        "enableDebuggingHandlers" => (json!([true]), "logs and exec are always served"),
-        "failCgroupV1" => (json!([false]), "cgroup v1 and v2 are both supported"),
-        "registerNode" => (json!([true]), "the kubelet always registers its Node"),
+        "enableDebuggingHandlers" => (vec![json!(true)], "logs and exec are always served"),
+        "failCgroupV1" => (vec![json!(false)], "cgroup v1 and v2 are both supported"),
+        "registerNode" => (vec![json!(true)], "the kubelet always registers its Node"),
         "tlsMinVersion" => {
-            (json!(["VersionTLS10", "VersionTLS11", "VersionTLS12"]), "TLS 1.2 is always enabled")
+            let versions = vec![json!("VersionTLS10"), json!("VersionTLS11"), json!("VersionTLS12")];
+            (versions, "TLS 1.2 is always enabled")
         }
-        "userNamespaces" => (json!([{"idsPerPod": 65536}]), "a pod has 65536 IDs"),
-        "kubeReservedCgroup" | "systemReservedCgroup" => (json!([]), "limits are enforced only on pods"),
-        "podsPerCore" => (json!([]), "use maxPods"),
-        "qosReserved" => (json!([]), "only kubeReserved and systemReserved are reserved"),
-        "runOnce" => (json!([false]), "the kubelet runs until it is stopped"),
-        "staticPodURL" => (json!([]), "static pods are read only from a directory"),
+        "userNamespaces" => (vec![json!({"idsPerPod": 65536})], "a pod has 65536 IDs"),
+        "runOnce" => (vec![json!(false)], "the kubelet runs until it is stopped"),
+        // These fields must be left at their zero value.
+        "kubeReservedCgroup" | "systemReservedCgroup" => (Vec::new(), "limits are enforced only on pods"),
+        "podsPerCore" => (Vec::new(), "use maxPods"),
+        "qosReserved" => (Vec::new(), "only kubeReserved and systemReserved are reserved"),
+        "staticPodURL" => (Vec::new(), "static pods are read only from a directory"),
         _ => return None,
     };
-    Some((values.as_array().cloned().unwrap_or_default(), reason))
+    Some((values, reason))
 }
 
 /// Returns whether a value is empty, zero or false, which is how kubeadm writes fields that it leaves at the

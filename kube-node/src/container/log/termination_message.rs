@@ -26,30 +26,41 @@ pub(crate) fn read_termination_message(file: &Path, limit: u64, log: Option<&Pat
         let _ = opened.seek(SeekFrom::Start(size.saturating_sub(limit)));
         let _ = opened.take(limit).read_to_end(&mut bytes);
     }
-    match (bytes.is_empty(), log) {
-        (true, Some(log)) => log_tail(log).unwrap_or_default(),
-        _ => String::from_utf8_lossy_owned(bytes),
+
+    if bytes.is_empty()
+        && let Some(log) = log
+    {
+        return log_tail(log).unwrap_or_else(|error| {
+            tracing::debug!(log = %log.display(), %error, "failed to read a log as the termination message");
+            String::new()
+        });
     }
+    String::from_utf8_lossy_owned(bytes)
 }
 
-fn log_tail(log: &Path) -> Option<String> {
-    let mut file = std::fs::File::open(log).ok()?;
-    let size = file.metadata().ok()?.len();
+/// Returns the text of a log's last lines, within [`MAX_LOG_LINES`] and [`MAX_LOG_BYTES`].
+fn log_tail(log: &Path) -> std::io::Result<String> {
     // Each CRI log entry has a prefix of about 40 bytes, so read four times the message size limit to get
     // enough text.
-    file.seek(SeekFrom::Start(size.saturating_sub(MAX_LOG_BYTES * 4))).ok()?;
+    let mut file = std::fs::File::open(log)?;
+    let size = file.metadata()?.len();
+    file.seek(SeekFrom::Start(size.saturating_sub(MAX_LOG_BYTES * 4)))?;
     let mut bytes = Vec::new();
-    file.read_to_end(&mut bytes).ok()?;
+    file.read_to_end(&mut bytes)?;
+
+    // The first entry may be cut off, in which case the formatter skips it as malformed.
     let entries: Vec<&[u8]> = bytes.split_inclusive(|byte| *byte == b'\n').collect();
     let mut formatter = LogFormatter::new(&Query::default());
     let mut tail = BytesMut::new();
     for entry in entries.iter().skip(entries.len().saturating_sub(MAX_LOG_LINES)) {
         formatter.format_entry(entry, &mut tail);
     }
+
     let tail = String::from_utf8_lossy(&tail);
-    let cut = tail.len().saturating_sub(MAX_LOG_BYTES as usize);
-    let start = tail.ceil_char_boundary(cut);
-    tail.get(start..).filter(|t| t.len() > 1).map(str::to_owned)
+    let start = tail.ceil_char_boundary(tail.len().saturating_sub(MAX_LOG_BYTES as usize));
+    let message = &tail[start..];
+    // A single byte, such as the newline of an empty line, is no message.
+    Ok(if message.len() > 1 { message.to_owned() } else { String::new() })
 }
 
 #[cfg(test)]

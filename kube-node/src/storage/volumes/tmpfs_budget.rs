@@ -114,7 +114,7 @@ struct MeasuredTmpfs<'v> {
 fn try_divide(volumes: &BTreeMap<PathBuf, SharedTmpfs>, namespace: &str) -> io::Result<()> {
     let mut measured = Vec::new();
     for (path, volume) in volumes.iter().filter(|(_, volume)| volume.namespace == namespace) {
-        let [bytes, _] = disk_availability(path);
+        let bytes = disk_availability(path).bytes;
         let used = bytes.capacity.saturating_sub(bytes.available);
         measured.push(MeasuredTmpfs { path, volume, size: bytes.capacity, used });
     }

@@ -33,7 +33,11 @@ pub(super) use hooks::probe_target;
 pub(super) use snapshot::PodSnapshot;
 
 /// A container and the resources that it runs with.
-pub(super) type AppliedResources = (ContainerId, ResourceRequirements);
+#[derive(Debug)]
+pub(crate) struct AppliedResources {
+    pub(super) id: ContainerId,
+    pub(super) resources: ResourceRequirements,
+}
 
 /// The result of a pod worker's background operation.
 #[derive(Debug)]
@@ -80,6 +84,7 @@ pub(super) fn operation_key(action: &PodAction) -> Option<PodOperationKey> {
 pub(super) async fn perform(snapshot: PodSnapshot, action: PodAction) -> PodOperationResult {
     match action {
         PodAction::Mount => PodOperationResult::Mounted(volumes::mount(&snapshot).await),
+        // `Forget` never arrives here, because an action without an `operation_key` is not started.
         PodAction::Unmount | PodAction::Forget => {
             PodOperationResult::Unmounted(volumes::unmount(&snapshot).await)
         }

@@ -28,7 +28,10 @@ pub(super) async fn resize(
         let Some(container) = snapshot.container(&change.name) else { continue };
         let resources = manager.container_resources(&snapshot.pod, &container.spec).await?;
         snapshot.context.runtime.update_container(&change.id, &resources).await?;
-        applied.push((change.id.clone(), container.spec.resources.clone().unwrap_or_default()));
+        applied.push(AppliedResources {
+            id: change.id.clone(),
+            resources: container.spec.resources.clone().unwrap_or_default(),
+        });
     }
     update_pod_cgroup(snapshot, desired).await
 }

@@ -89,7 +89,7 @@ pub(super) async fn start(
         stop_after_failed_hook(snapshot, &id, name).await;
         return Err(ContainerStartError::new(StartFailureReason::PostStartHook, error.to_string()));
     }
-    Ok((id, container.spec.resources.clone().unwrap_or_default()))
+    Ok(AppliedResources { id, resources: container.spec.resources.clone().unwrap_or_default() })
 }
 
 /// Ensures that the container's own image and those of its image volumes are present.

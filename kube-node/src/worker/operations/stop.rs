@@ -35,13 +35,10 @@ pub(super) async fn pre_stop(
     match stop::run_pre_stop_hook(&target(snapshot, id, name), grace).await {
         Ok(None) => {}
         Ok(Some(warning)) => snapshot.warn("LifecycleHTTPFallback", warning),
+        // As upstream, the event omits the error. That holds the hook's output, which may contain secrets.
         Err(_) => {
-            snapshot.container_event(
-                name,
-                Level::Warning,
-                "FailedPreStopHook",
-                "PreStopHook failed".to_owned(),
-            );
+            let message = "PreStopHook failed".to_owned();
+            snapshot.container_event(name, Level::Warning, "FailedPreStopHook", message);
         }
     }
 }

@@ -239,7 +239,7 @@ impl PodWorker {
         now: Timestamp,
     ) {
         match result {
-            Ok((id, resources)) => {
+            Ok(AppliedResources { id, resources }) => {
                 self.state.containers.record_started(name);
                 self.state.resize.applied.insert(id, resources);
             }
@@ -253,7 +253,10 @@ impl PodWorker {
         result: Result<PodLevelResources>,
         now: Timestamp,
     ) {
-        self.state.resize.applied.extend(applied);
+        for AppliedResources { id, resources } in applied {
+            self.state.resize.applied.insert(id, resources);
+        }
+
         if result.is_err() {
             self.state.operations.delay(PodOperationKey::Resize, now + RESIZE_RETRY_DELAY);
         }

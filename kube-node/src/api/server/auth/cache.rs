@@ -11,7 +11,19 @@ use tokio::time::Instant;
 const MAX_ENTRIES: usize = 256;
 
 /// A TTL cache keyed by the hash of the review request, so that no token stays in memory.
-pub(super) struct AuthReviewCache<T>(Mutex<HashMap<[u8; 32], (Instant, T)>>);
+pub(super) struct AuthReviewCache<T>(Mutex<HashMap<RequestHash, CachedReview<T>>>);
+
+/// The SHA-256 hash of a review request.
+type RequestHash = [u8; 32];
+
+struct CachedReview<T> {
+    result: T,
+    expires_at: Instant,
+}
+
+fn hash(request: &[u8]) -> RequestHash {
+    Sha256::digest(request).into()
+}
 
 impl<T> Default for AuthReviewCache<T> {
     fn default() -> Self {
@@ -22,8 +34,8 @@ impl<T> Default for AuthReviewCache<T> {
 impl<T: Clone> AuthReviewCache<T> {
     pub(super) fn get(&self, request: &[u8]) -> Option<T> {
         let entries = self.0.lock();
-        let (expires_at, result) = entries.get(&<[u8; 32]>::from(Sha256::digest(request)))?;
-        if Instant::now() < *expires_at { Some(result.clone()) } else { None }
+        let cached = entries.get(&hash(request))?;
+        if Instant::now() < cached.expires_at { Some(cached.result.clone()) } else { None }
     }
 
     /// Caches a review result. A full cache evicts the entry that expires first, so short-lived denials are
@@ -32,11 +44,11 @@ impl<T: Clone> AuthReviewCache<T> {
         let mut entries = self.0.lock();
         if entries.len() >= MAX_ENTRIES
             && let Some(first) =
-                entries.iter().min_by_key(|(_, (expires_at, _))| *expires_at).map(|(key, _)| *key)
+                entries.iter().min_by_key(|(_, cached)| cached.expires_at).map(|(key, _)| *key)
         {
             entries.remove(&first);
         }
-        entries.insert(Sha256::digest(request).into(), (Instant::now() + ttl, result));
+        entries.insert(hash(request), CachedReview { result, expires_at: Instant::now() + ttl });
     }
 }
 

@@ -82,7 +82,13 @@ fn read_journal(journalctl: &Path, units: &[String], query: &LogQuery) -> Option
 fn spawn(program: &Path, arguments: impl IntoIterator<Item = String>) -> Option<Child> {
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    command.kill_on_drop(true).spawn().ok()
+    match command.kill_on_drop(true).spawn() {
+        Ok(child) => Some(child),
+        Err(error) => {
+            tracing::debug!(program = %program.display(), %error, "failed to start a reader of the journal");
+            None
+        }
+    }
 }
 
 async fn read_log_file(root: &Path, service: &str) -> Chunks {

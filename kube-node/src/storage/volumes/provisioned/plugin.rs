@@ -8,7 +8,10 @@ use kube_node_host::usage::measure_dir;
 use super::{LocalVolumeBacking, LocalVolumes, image};
 use crate::{
     Error, Result,
-    host::{availability::disk_availability, blocking::blocking},
+    host::{
+        availability::{FsAvailability, disk_availability},
+        blocking::blocking,
+    },
     seam::{
         ExpandVolume, NodeInfo, PublishVolume, StageVolume, StorageCapabilities, StoragePlugin, VolumeRef,
         VolumeStats,
@@ -148,7 +151,7 @@ async fn create_mount_file(path: &Path) -> Result<()> {
 }
 
 fn usage(stored: &LocalVolumeBacking, path: &Path) -> Result<VolumeStats> {
-    let [bytes, inodes] = disk_availability(path);
+    let FsAvailability { bytes, inodes } = disk_availability(path);
     let (used_bytes, inodes_used) = match stored {
         LocalVolumeBacking::Image(_, size) if is_device(path) => {
             return Ok(VolumeStats { capacity_bytes: *size, ..VolumeStats::default() });

@@ -103,7 +103,7 @@ async fn as_root_empty_dirs_in_memory_of_a_namespace_share_a_size_on_a_small_nod
         let fields = DownwardApiContext { allocatable, ..DownwardApiContext::default() };
         volumes.mount(&pod, fields).await.unwrap().volumes["v"].path.clone()
     };
-    let mib = |path: &PathBuf| crate::host::availability::disk_availability(path)[0].capacity >> 20;
+    let mib = |path: &PathBuf| crate::host::availability::disk_availability(path).bytes.capacity >> 20;
 
     let first = mount_in("tenant", "a", "36Mi").await;
     std::fs::write(first.join("file"), vec![1; 4 << 20]).unwrap();
