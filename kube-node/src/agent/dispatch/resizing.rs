@@ -86,6 +86,7 @@ impl PodDispatcher {
 
     /// Returns why a pod's resize is pending, if admission has already evaluated the resize.
     pub(super) fn pending_resize_reason(&self, pod: &Pod) -> Option<PendingResize> {
+        // Admission always gives a message. A refusal without one only holds a resize back during a pod list.
         self.allocations.refusal(pod).filter(|refusal| !refusal.message.is_empty())
     }
 

@@ -14,24 +14,28 @@ pub(super) async fn offset(file: &mut File, mut end: u64, lines: u64) -> std::io
     if lines == 0 {
         return Ok(end);
     }
-    // The final newline terminates the last line and does not start a new one.
-    let mut found = 0;
-    let mut is_last = true;
+
+    let mut lines_found = 0;
+    let mut is_final_byte = true;
     while end > 0 {
         let start = end.saturating_sub(BLOCK_BYTES);
         file.seek(SeekFrom::Start(start)).await?;
         let mut block = Vec::new();
         (&mut *file).take(end - start).read_to_end(&mut block).await?;
+
         for (index, byte) in block.iter().enumerate().rev() {
-            if *byte == b'\n' && !is_last {
-                found += 1;
-                if found == lines {
+            // A newline at the very end terminates the last line, and does not start another.
+            if *byte == b'\n' && !is_final_byte {
+                lines_found += 1;
+                if lines_found == lines {
                     return Ok(start + index as u64 + 1);
                 }
             }
-            is_last = false;
+            is_final_byte = false;
         }
         end = start;
     }
+
+    // The log has no more lines than were asked for.
     Ok(0)
 }

@@ -53,6 +53,7 @@ pub(crate) struct ProbeTarget {
 impl ProbeTarget {
     /// Runs a probe. An error means that it could not be run, which says nothing about the container.
     pub(super) async fn probe(&self, probe: &Probe) -> Result<ProbeOutcome> {
+        // Only the error of the last attempt is reported.
         for _ in 1..MAX_ATTEMPTS {
             if let Ok(outcome) = self.attempt(probe).await {
                 return Ok(outcome);
@@ -242,6 +243,8 @@ pub(super) async fn with_deadline<T>(deadline: Instant, call: impl Future<Output
     result.unwrap_or_else(|_| Err(Error::Failed("context deadline exceeded".to_owned())))
 }
 
+/// Opens a TCP connection. The error becomes the text of an event, so it has the form of Go's, as in
+/// `dial tcp 10.0.0.1:80: connect: connection refused`: in lower case, and without the OS error number.
 pub(super) async fn connect(host: &str, port: u16) -> Result<TcpStream> {
     kube_shared_transport::connect((host.trim_matches(['[', ']']), port)).await.map_err(|error| {
         let text = error.to_string().to_lowercase();

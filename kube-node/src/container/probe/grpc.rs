@@ -80,9 +80,11 @@ fn check_rpc_status(headers: &HeaderMap) -> Result<()> {
 
 /// Encodes a length-prefixed `HealthCheckRequest`.
 fn encode(service: &str) -> Bytes {
+    const UNCOMPRESSED: u8 = 0;
+
     let message = service.to_owned().encode_to_vec();
     let mut out = BytesMut::new();
-    out.put_u8(0);
+    out.put_u8(UNCOMPRESSED);
     out.put_u32(message.len() as u32);
     out.put_slice(&message);
     out.freeze()
