@@ -17,15 +17,20 @@ const CHUNK_SIZE: usize = 32 << 10;
 /// How long the proxy may take to confirm that a tunnel is closed.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-const DIAL_REQ: i32 = 0;
-const CLOSE_REQ: i32 = 2;
-const CLOSE_RSP: i32 = 3;
-const DATA: i32 = 4;
+/// The values of Konnectivity's `PacketType` that this client uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+enum PacketKind {
+    DialRequest = 0,
+    CloseRequest = 2,
+    CloseResponse = 3,
+    Data = 4,
+}
 
-/// A message of the proxy protocol. `kind` is one of the constants above, and tells which payload is set.
+/// A message of the proxy protocol. Its `kind` tells which payload is set.
 #[derive(Message)]
 struct Packet {
-    #[prost(int32, tag = "1")]
+    #[prost(enumeration = "PacketKind", tag = "1")]
     kind: i32,
     #[prost(message, optional, tag = "2")]
     dial_request: Option<DialRequest>,
@@ -78,17 +83,18 @@ struct Tunnel {
 
 /// Opens a tunnel to `address` through the proxy server at `socket`.
 pub(super) async fn dial(socket: &str, address: &str) -> io::Result<Stream> {
-    let failed = |error: GrpcError| io::Error::other(error.to_string());
     let request = DialRequest { protocol: "tcp".to_owned(), address: address.to_owned(), random: dial_id() };
-    let request = Packet { kind: DIAL_REQ, dial_request: Some(request), ..Packet::default() };
+    let request =
+        Packet { kind: PacketKind::DialRequest.into(), dial_request: Some(request), ..Packet::default() };
 
     // The proxy sends its response headers only after the first packet.
     let (mut outgoing, packets) = mpsc::channel(1);
     outgoing.try_send(request).map_err(|error| io::Error::other(error.into_send_error()))?;
     let client = UnixGrpcClient::new(socket, Duration::MAX);
-    let mut incoming = client.stream::<_, Packet>("/ProxyService/Proxy", packets).await.map_err(failed)?;
+    let mut incoming =
+        client.stream::<_, Packet>("/ProxyService/Proxy", packets).await.map_err(io::Error::other)?;
 
-    let first = incoming.next().await.transpose().map_err(failed)?;
+    let first = incoming.next().await.transpose().map_err(io::Error::other)?;
     let Some(response) = first.and_then(|packet| packet.dial_response) else {
         return Err(io::Error::other("the proxy closed the dial"));
     };
@@ -116,12 +122,14 @@ impl Tunnel {
             let mut buffer = BytesMut::with_capacity(CHUNK_SIZE);
             while reader.read_buf(&mut buffer).await.is_ok_and(|read| read > 0) {
                 let data = Some(Data { connect_id, data: buffer.split().freeze() });
+                let packet = Packet { kind: PacketKind::Data.into(), data, ..Packet::default() };
                 // After a failed send, `down` still delivers what has arrived, and then ends the tunnel.
-                let _closed = outgoing.send(Packet { kind: DATA, data, ..Packet::default() }).await;
+                let _closed = outgoing.send(packet).await;
                 buffer.reserve(CHUNK_SIZE);
             }
+
             let close = Packet {
-                kind: CLOSE_REQ,
+                kind: PacketKind::CloseRequest.into(),
                 close_request: Some(CloseRequest { connect_id }),
                 ..Packet::default()
             };
@@ -129,17 +137,24 @@ impl Tunnel {
             let _closed = tokio::time::timeout(CLOSE_TIMEOUT, outgoing.send(close)).await;
             tokio::time::sleep(CLOSE_TIMEOUT).await;
         };
+
         let down = async {
-            while let Some(Ok(packet)) = incoming.next().await
-                && packet.kind != CLOSE_RSP
+            while let Some(packet) = incoming.next().await.transpose()?
+                && packet.kind() != PacketKind::CloseResponse
             {
                 // After a failed write, `up` still sends what has been written, and then ends the tunnel.
                 let _closed = writer.write_all(&packet.data.unwrap_or_default().data).await;
             }
+            Ok::<(), GrpcError>(())
         };
+
         tokio::select! {
-            () = up => {}
-            () = down => {}
+            () = up => tracing::debug!(connect_id, "the egress proxy did not confirm the close of a tunnel"),
+            result = down => {
+                if let Err(error) = result {
+                    tracing::debug!(connect_id, %error, "the egress proxy's stream failed, closing the tunnel");
+                }
+            }
         }
     }
 }

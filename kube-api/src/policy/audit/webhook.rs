@@ -5,15 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use backon::{ExponentialBuilder, Retryable};
 use bytes::Bytes;
 
 use super::backend::{AuditBackend, BackendSink, DeliveryError};
 use super::{AuditDeliveryConfig, AuditError, AuditSink};
 use crate::net::outbound::{KubeconfigMode, OutboundClient, OutboundTarget};
 
-/// The maximum attempts per batch, and the backoff factor between them. Both match upstream's.
-const MAX_ATTEMPTS: u32 = 5;
-const BACKOFF_FACTOR: f64 = 1.5;
+/// The maximum retries of a batch after its first attempt, and the backoff factor. Both match upstream's.
+const MAX_RETRIES: usize = 4;
+const BACKOFF_FACTOR: f32 = 1.5;
 /// The timeout for one delivery attempt.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of batches in flight.
@@ -70,16 +71,16 @@ impl AuditBackend for WebhookBackend {
 
     async fn deliver(&self, events: &[Bytes]) -> Result<(), DeliveryError> {
         let list = encode_event_list(events);
-        let mut backoff = self.initial_backoff;
-        for attempt in 1..MAX_ATTEMPTS {
-            match self.send(list.clone()).await {
-                Ok(()) => return Ok(()),
-                Err(error) => tracing::debug!(%error, attempt, "failed to send audit events, retrying"),
-            }
-            tokio::time::sleep(backoff).await;
-            backoff = backoff.mul_f64(BACKOFF_FACTOR);
-        }
-        self.send(list).await
+        let backoff = ExponentialBuilder::new()
+            .with_min_delay(self.initial_backoff)
+            .without_max_delay()
+            .with_factor(BACKOFF_FACTOR)
+            .with_max_times(MAX_RETRIES);
+
+        (|| self.send(list.clone()))
+            .retry(backoff)
+            .notify(|error, delay| tracing::debug!(%error, ?delay, "failed to send audit events, retrying"))
+            .await
     }
 }
 

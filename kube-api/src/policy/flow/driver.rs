@@ -97,7 +97,8 @@ impl FlowController {
         &self,
         schema: &Arc<CompiledFlowSchema>,
         reader: &ApiStateReader,
-        (user, info): (&User, &RequestInfo),
+        user: &User,
+        info: &RequestInfo,
         query: &str,
     ) -> Result<(Option<OwnedSemaphorePermit>, Option<Arc<RequestSeats>>)> {
         let timeout = self.queue_timeout;

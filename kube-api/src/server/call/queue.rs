@@ -41,7 +41,7 @@ pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest
 
     let arrived = Instant::now();
     let query = parts.uri.query().unwrap_or_default();
-    let (permit, seats) = flow.acquire(schema, &server.registry, (user, info), query).await?;
+    let (permit, seats) = flow.acquire(schema, &server.registry, user, info, query).await?;
     *permits = ConcurrencyPermits { seats, permit };
     record.queue_wait = arrived.elapsed();
     Ok(())

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
+use backon::{ExponentialBuilder, Retryable};
 use bytes::Bytes;
 use http::StatusCode;
 use serde_json::Value;
 
 use crate::net::outbound::{OutboundClient, RequestError};
 
-/// The retry policy for transient webhook errors: maximum attempts, initial backoff and backoff factor.
-const MAX_ATTEMPTS: usize = 5;
-const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
-const BACKOFF_FACTOR: f64 = 1.5;
+/// The retry policy for transient webhook errors, which allows five attempts in all.
+const BACKOFF: ExponentialBuilder =
+    ExponentialBuilder::new().with_min_delay(Duration::from_millis(500)).with_factor(1.5).with_max_times(4);
 
 /// The reason why a webhook gave no verdict on a review.
 #[derive(Debug, thiserror::Error)]
@@ -25,40 +25,42 @@ pub(super) enum ReviewError {
     Malformed,
 }
 
-/// Sends a review and returns the `status` of the response.
+impl ReviewError {
+    /// Whether the webhook answered with a status that is worth retrying.
+    fn is_transient(&self) -> bool {
+        matches!(
+            self,
+            Self::Status(
+                StatusCode::INTERNAL_SERVER_ERROR
+                    | StatusCode::GATEWAY_TIMEOUT
+                    | StatusCode::TOO_MANY_REQUESTS
+            )
+        )
+    }
+}
+
+/// Sends a review and returns the `status` of the response. `timeout` applies to each attempt.
 pub(super) async fn send_review(
     client: &OutboundClient,
     review: &Value,
     timeout: Duration,
 ) -> Result<Value, ReviewError> {
     let body = Bytes::from(review.to_string());
-    let mut backoff = INITIAL_BACKOFF;
-    let mut attempt = 1;
-    loop {
-        let response = client.post_to_url(body.clone(), timeout).await.map_err(ReviewError::Request)?;
-        if response.status.is_success() {
-            return review_status(&response.body);
-        }
-        if !is_retriable(response.status) || attempt >= MAX_ATTEMPTS {
-            return Err(ReviewError::Status(response.status));
-        }
+    (|| send_once(client, body.clone(), timeout))
+        .retry(BACKOFF)
+        .when(ReviewError::is_transient)
+        .notify(|error, delay| {
+            tracing::debug!(%error, ?delay, "retrying a review after a transient webhook error");
+        })
+        .await
+}
 
-        tracing::debug!(status = %response.status, attempt, "retrying a review after a transient webhook error");
-        tokio::time::sleep(backoff).await;
-        backoff = backoff.mul_f64(BACKOFF_FACTOR);
-        attempt += 1;
+async fn send_once(client: &OutboundClient, body: Bytes, timeout: Duration) -> Result<Value, ReviewError> {
+    let response = client.post_to_url(body, timeout).await.map_err(ReviewError::Request)?;
+    if !response.status.is_success() {
+        return Err(ReviewError::Status(response.status));
     }
-}
 
-fn review_status(body: &[u8]) -> Result<Value, ReviewError> {
-    let mut review: Value = serde_json::from_slice(body).map_err(|_| ReviewError::Malformed)?;
+    let mut review: Value = serde_json::from_slice(&response.body).map_err(|_| ReviewError::Malformed)?;
     review.get_mut("status").map(Value::take).ok_or(ReviewError::Malformed)
-}
-
-/// Whether the HTTP status indicates a transient error that is worth retrying.
-fn is_retriable(status: StatusCode) -> bool {
-    matches!(
-        status,
-        StatusCode::INTERNAL_SERVER_ERROR | StatusCode::GATEWAY_TIMEOUT | StatusCode::TOO_MANY_REQUESTS
-    )
 }
