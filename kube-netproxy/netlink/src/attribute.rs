@@ -6,6 +6,10 @@ use std::net::IpAddr;
 const NESTED: u16 = 1 << 15;
 /// The bits of an attribute's type that are not flags (`NLA_TYPE_MASK`).
 const TYPE_MASK: u16 = 0x3fff;
+/// The size of the length and type that precede an attribute's value (`NLA_HDRLEN`).
+const HEADER_BYTES: usize = 4;
+/// Attributes are padded to a multiple of this many bytes (`NLA_ALIGNTO`).
+const ALIGNMENT: usize = 4;
 
 /// Appends netlink attributes to a message.
 #[derive(Debug)]
@@ -72,7 +76,7 @@ impl<'a> AttributeWriter<'a> {
     fn close(&mut self, start: usize) {
         let length = u16::try_from(self.0.len() - start).unwrap_or(u16::MAX);
         self.0[start..start + 2].copy_from_slice(&length.to_ne_bytes());
-        self.0.resize(self.0.len().next_multiple_of(4), 0);
+        self.0.resize(self.0.len().next_multiple_of(ALIGNMENT), 0);
     }
 }
 
@@ -80,11 +84,11 @@ impl<'a> AttributeWriter<'a> {
 #[inline]
 pub fn find_attribute(mut attributes: &[u8], attribute_type: u16) -> Option<(&[u8], &[u8])> {
     loop {
-        let header = attributes.first_chunk::<4>()?;
+        let header = attributes.first_chunk::<HEADER_BYTES>()?;
         let length = usize::from(u16::from_ne_bytes([header[0], header[1]]));
         let kind = u16::from_ne_bytes([header[2], header[3]]) & TYPE_MASK;
-        let value = attributes.get(4..length)?;
-        let padded = length.next_multiple_of(4).min(attributes.len());
+        let value = attributes.get(HEADER_BYTES..length)?;
+        let padded = length.next_multiple_of(ALIGNMENT).min(attributes.len());
         if kind == attribute_type {
             return Some((attributes.get(..padded)?, value));
         }

@@ -36,10 +36,10 @@ pub(crate) struct PortCountsByIpFamily {
 }
 
 impl PortCountsByIpFamily {
-    pub(super) fn increment_if(&mut self, family: Family, condition: bool) {
+    pub(super) fn increment(&mut self, family: Family) {
         match family {
-            Family::V4 => self.v4 += usize::from(condition),
-            Family::V6 => self.v6 += usize::from(condition),
+            Family::V4 => self.v4 += 1,
+            Family::V6 => self.v6 += 1,
         }
     }
 

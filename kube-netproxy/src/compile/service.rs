@@ -158,7 +158,9 @@ impl<'a> PortCompiler<'a> {
     fn compile(&self, cluster_ip: IpAddr, endpoints: &PortEndpoints, out: &mut CompiledService) {
         let internal_local = self.spec.internal_traffic_policy.as_deref() == Some("Local");
         let internal = if internal_local { endpoints.local_target() } else { endpoints.cluster_target() };
-        out.unserved.internal.increment_if(self.family, internal == FrontendAction::Drop);
+        if internal == FrontendAction::Drop {
+            out.unserved.internal.increment(self.family);
+        }
         let inside = self.frontend(internal, None, self.masquerade);
         self.add(Destination::Address(cluster_ip), self.port.port, inside, out);
 
@@ -175,9 +177,9 @@ impl<'a> PortCompiler<'a> {
 
         let node_port = self.port.node_port.filter(|port| *port > 0);
         let accessible = node_port.is_some() || !self.ingress.is_empty() || !external.is_empty();
-        out.unserved
-            .external
-            .increment_if(self.family, accessible && outside.local == Some(FrontendAction::Drop));
+        if accessible && outside.local == Some(FrontendAction::Drop) {
+            out.unserved.external.increment(self.family);
+        }
         if let Some(node_port) = node_port {
             self.add(Destination::NodePort(self.family), node_port, outside, out);
         }

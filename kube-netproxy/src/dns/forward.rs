@@ -1,6 +1,7 @@
 //! Forwards DNS queries to upstream nameservers.
 
 use std::collections::HashMap;
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -142,15 +143,18 @@ impl DnsForwarder {
         let mut fallback = None;
         for upstream in servers.iter().cycle().take(servers.len() * ATTEMPTS_PER_UPSTREAM) {
             let answer = self.query_upstream(*upstream, query).await;
-            self.record_health(*upstream, answer.is_some());
+            self.record_health(*upstream, answer.is_ok());
             match answer {
-                Some(mut response) if is_usable(&response) => {
+                Ok(mut response) if is_usable(&response) => {
                     self.cache.lock().put(query.cache_key(), &mut response, Instant::now());
                     return Ok(response);
                 }
                 // Try the next server, but keep this error response as the fallback.
-                Some(response) => fallback = fallback.or(Some(response)),
-                None => tracing::debug!(%upstream, name = %query.query.name, "no response from DNS upstream"),
+                Ok(response) => fallback = fallback.or(Some(response)),
+                Err(error) => {
+                    let name = &query.query.name;
+                    tracing::debug!(%error, %upstream, %name, "no response from DNS upstream");
+                }
             }
         }
         fallback.ok_or(ResponseCode::ServFail)
@@ -165,8 +169,8 @@ impl DnsForwarder {
         }
     }
 
-    /// Asks one server over UDP, and again over TCP if its response is truncated. Returns `None` if it does not respond.
-    async fn query_upstream(&self, upstream: SocketAddr, query: &UpstreamQuery) -> Option<Message> {
+    /// Asks one server over UDP, and again over TCP if its response is truncated.
+    async fn query_upstream(&self, upstream: SocketAddr, query: &UpstreamQuery) -> io::Result<Message> {
         let mut request = Message::new(self.random.lock().u16(..), MessageType::Query, OpCode::Query);
         request.metadata.recursion_desired = true;
         request.add_query(query.query.clone());
@@ -174,21 +178,22 @@ impl DnsForwarder {
         edns.set_max_payload(UDP_LIMIT);
         edns.set_dnssec_ok(query.dnssec_ok);
         request.set_edns(edns);
-        let bytes = request.to_vec().ok()?;
+        let bytes = request.to_vec().map_err(io::Error::other)?;
 
         let limit = self.config.upstream_timeout;
         let mut partial = None;
         if !query.rule.as_ref().is_some_and(|rule| rule.force_tcp) {
-            match timeout(limit, exchange_udp(upstream, &bytes, &request)).await.ok()?? {
-                UdpResponse::Complete(response) => return Some(response),
+            match timeout(limit, exchange_udp(upstream, &bytes, &request)).await?? {
+                UdpResponse::Complete(response) => return Ok(response),
                 UdpResponse::Truncated(part) => partial = part,
             }
         }
 
         // A truncated response is better than none, if the server does not serve TCP.
         match timeout(limit, exchange_tcp(upstream, &bytes, &request)).await {
-            Ok(Some(response)) => Some(response),
-            Ok(None) | Err(_) => partial,
+            Ok(Ok(response)) => Ok(response),
+            Ok(Err(error)) => partial.ok_or(error),
+            Err(elapsed) => partial.ok_or_else(|| elapsed.into()),
         }
     }
 }
@@ -224,30 +229,35 @@ impl UdpResponse {
     }
 }
 
-async fn exchange_udp(upstream: SocketAddr, bytes: &[u8], request: &Message) -> Option<UdpResponse> {
+async fn exchange_udp(upstream: SocketAddr, bytes: &[u8], request: &Message) -> io::Result<UdpResponse> {
     let any: SocketAddr = match upstream {
         SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
         SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
     };
     // A new socket per query gives each a different source port, which a spoofer has to guess.
-    let socket = host_network::run_for(upstream.ip(), UdpSocket::bind(any)).await.ok()?;
-    socket.connect(upstream).await.ok()?;
-    socket.send(bytes).await.ok()?;
+    let socket = host_network::run_for(upstream.ip(), UdpSocket::bind(any)).await?;
+    socket.connect(upstream).await?;
+    socket.send(bytes).await?;
 
     let mut buffer = [0; MAX_DATAGRAM];
     loop {
-        let length = socket.recv(&mut buffer).await.ok()?;
-        if let Some(response) = UdpResponse::parse(buffer.get(..length)?, request) {
-            return Some(response);
+        let length = socket.recv(&mut buffer).await?;
+        if let Some(response) = UdpResponse::parse(&buffer[..length], request) {
+            return Ok(response);
         }
     }
 }
 
-async fn exchange_tcp(upstream: SocketAddr, bytes: &[u8], request: &Message) -> Option<Message> {
-    let mut stream = host_network::run_for(upstream.ip(), TcpStream::connect(upstream)).await.ok()?;
-    write_frame(&mut stream, bytes).await.ok()?;
-    let answer = read_frame(&mut stream).await.ok()?;
-    Message::from_vec(&answer).ok().filter(|response| is_response_to(response, request))
+async fn exchange_tcp(upstream: SocketAddr, bytes: &[u8], request: &Message) -> io::Result<Message> {
+    let mut stream = host_network::run_for(upstream.ip(), TcpStream::connect(upstream)).await?;
+    write_frame(&mut stream, bytes).await?;
+
+    let answer = read_frame(&mut stream).await?;
+    let response = Message::from_vec(&answer).map_err(io::Error::other)?;
+    if !is_response_to(&response, request) {
+        return Err(io::Error::other("response does not match the query"));
+    }
+    Ok(response)
 }
 
 #[cfg(test)]

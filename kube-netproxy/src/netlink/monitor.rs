@@ -93,7 +93,13 @@ impl NftablesMonitor {
                 external = true;
             }
         });
-        external || overflowed.unwrap_or(false)
+        match overflowed {
+            Ok(overflowed) => external || overflowed,
+            Err(error) => {
+                tracing::debug!(%error, "failed to read nftables events");
+                external
+            }
+        }
     }
 }
 

@@ -249,7 +249,11 @@ impl ServiceTable {
             && old.is_some() != desired.is_some()
             && self.layout.is_cluster_ip(address)
         {
-            self.update_cluster_ip(address, desired.is_some(), plan);
+            if desired.is_some() {
+                self.acquire_cluster_ip(address, plan);
+            } else {
+                self.release_cluster_ip(address, plan);
+            }
         }
 
         // Only the elements that differ are written.
@@ -274,16 +278,21 @@ impl ServiceTable {
         }
     }
 
-    /// Increments or decrements a cluster IP's frontend count, adding the IP to the set or removing it as needed.
-    fn update_cluster_ip(&mut self, address: IpAddr, increment: bool, plan: &mut TransactionPlan) {
+    /// Counts a frontend of a cluster IP. The first one adds the IP to the set.
+    fn acquire_cluster_ip(&mut self, address: IpAddr, plan: &mut TransactionPlan) {
         let frontends = self.addresses.entry(address).or_default();
-        match (increment, *frontends) {
-            (true, 0) => plan.added(map::ADDRESSES).push(|out| encode_address(address, out)),
-            (false, 1) => plan.removed(map::ADDRESSES).push(|out| encode_address(address, out)),
-            _ => {}
-        }
-        *frontends = if increment { *frontends + 1 } else { frontends.saturating_sub(1) };
         if *frontends == 0 {
+            plan.added(map::ADDRESSES).push(|out| encode_address(address, out));
+        }
+        *frontends += 1;
+    }
+
+    /// Stops counting a frontend of a cluster IP. The last one removes the IP from the set.
+    fn release_cluster_ip(&mut self, address: IpAddr, plan: &mut TransactionPlan) {
+        let Some(frontends) = self.addresses.get_mut(&address) else { return };
+        *frontends -= 1;
+        if *frontends == 0 {
+            plan.removed(map::ADDRESSES).push(|out| encode_address(address, out));
             self.addresses.remove(&address);
         }
     }

@@ -16,9 +16,11 @@ pub(super) const NAMESPACE: &str = "kube-system";
 pub(super) const MANAGED_BY_LABEL: &str = "endpointslice.kubernetes.io/managed-by";
 pub(super) const MANAGER: &str = "cluster";
 
+/// The ingress proxy's own label.
+pub(super) const INGRESS_APP_LABEL: (&str, &str) = ("k8s-app", "ingress");
 /// The labels of the ingress proxy: its own, and those that policies written for ingress-nginx select.
 pub(super) const INGRESS_LABELS: &[(&str, &str)] = &[
-    ("k8s-app", "ingress"),
+    INGRESS_APP_LABEL,
     ("app.kubernetes.io/name", "ingress-nginx"),
     ("app.kubernetes.io/component", "controller"),
 ];

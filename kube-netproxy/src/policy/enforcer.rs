@@ -302,8 +302,7 @@ struct EnforcerState {
     /// Deleted policies that stay enforced until their namespace has been checked.
     deleted: BTreeSet<String>,
     waiting: Vec<WaitingPod>,
-    /// Indexed by [`ResourceKind`].
-    lists: [ListProgress; 5],
+    lists: Lists,
     /// When pods, namespaces and policies were all listed for the first time.
     required_listed_at: Option<Instant>,
     outage: kube_shared_base::Outage,
@@ -322,9 +321,39 @@ struct ListProgress {
     complete: bool,
 }
 
+/// The progress of listing each [`ResourceKind`].
+#[derive(Default)]
+struct Lists {
+    pods: ListProgress,
+    namespaces: ListProgress,
+    policies: ListProgress,
+    slices: ListProgress,
+    nodes: ListProgress,
+}
+
+impl Lists {
+    fn get_mut(&mut self, kind: ResourceKind) -> &mut ListProgress {
+        match kind {
+            ResourceKind::Pod => &mut self.pods,
+            ResourceKind::Namespace => &mut self.namespaces,
+            ResourceKind::Policy => &mut self.policies,
+            ResourceKind::Slice => &mut self.slices,
+            ResourceKind::Node => &mut self.nodes,
+        }
+    }
+
+    fn has_required(&self) -> bool {
+        self.pods.complete && self.namespaces.complete && self.policies.complete
+    }
+
+    fn has_optional(&self) -> bool {
+        self.slices.complete && self.nodes.complete
+    }
+}
+
 impl EnforcerState {
     fn has_synced(&self) -> bool {
-        self.lists.iter().all(|list| list.complete)
+        self.lists.has_required() && self.lists.has_optional()
     }
 
     /// Returns when to stop waiting for EndpointSlices and Nodes. The time runs only once the API server has answered,
@@ -337,9 +366,8 @@ impl EnforcerState {
     }
 
     fn give_up_optional_lists(&mut self) {
-        for kind in [ResourceKind::Slice, ResourceKind::Node] {
-            self.lists[kind as usize].complete = true;
-        }
+        self.lists.slices.complete = true;
+        self.lists.nodes.complete = true;
     }
 
     /// Applies an event to the cache, and returns whether the rules may have changed.
@@ -351,15 +379,14 @@ impl EnforcerState {
             is_relevant
         });
 
-        let required = [ResourceKind::Pod, ResourceKind::Namespace, ResourceKind::Policy];
-        if required.into_iter().all(|kind| self.lists[kind as usize].complete) {
+        if self.lists.has_required() {
             self.required_listed_at.get_or_insert_with(Instant::now);
         }
         is_change
     }
 
     fn handle_event(&mut self, kind: ResourceKind, event: Event<WatchedObject>, policies: &mut Policies) {
-        let ListProgress { names, complete } = &mut self.lists[kind as usize];
+        let ListProgress { names, complete } = self.lists.get_mut(kind);
         match event {
             Event::Begun => *names = Some(BTreeSet::new()),
             Event::Applied(object) => {

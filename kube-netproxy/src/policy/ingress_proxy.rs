@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Node;
 use serde_json::json;
 
 use super::budget::RuleBudget;
-use super::builtin::{INGRESS_LABELS, NAMESPACE, builtin_pod};
+use super::builtin::{INGRESS_APP_LABEL, INGRESS_LABELS, NAMESPACE, builtin_pod};
 use super::compile::{RulesKey, Selection};
 use super::pod_info::PodInfo;
 use super::policies::{Policies, PolicyDirection};
@@ -151,11 +151,15 @@ impl Policies {
 }
 
 fn rule_to_add(protocol: Protocol, port: u16) -> String {
-    let (key, value) = INGRESS_LABELS[0];
+    let (key, value) = INGRESS_APP_LABEL;
     let peer = json!({
         "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": NAMESPACE}},
         "podSelector": {"matchLabels": {key: value}},
     });
-    let protocol = format!("{protocol:?}").to_uppercase();
+    let protocol = match protocol {
+        Protocol::Tcp => "TCP",
+        Protocol::Udp => "UDP",
+        Protocol::Sctp => "SCTP",
+    };
     json!({"from": [peer], "ports": [{"port": port, "protocol": protocol}]}).to_string()
 }

@@ -61,6 +61,7 @@ pub(crate) fn build_guard(
     // Credentials must not travel over plain HTTP where HTTPS is available.
     guard.redirects_tls_hosts = guard.requires_auth() && !allows_http(ingress);
     if !keys_of_category(ingress, AnnotationCategory::Redirect).is_empty() {
+        // The empty key matches every host.
         guard.https_only = vec![String::new()];
     } else if guard.redirects_tls_hosts
         || !keys_of_category(ingress, AnnotationCategory::RedirectWithTls).is_empty()
