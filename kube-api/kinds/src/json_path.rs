@@ -33,8 +33,47 @@ enum Step {
 /// The operator and the right operand of a filter.
 #[derive(Debug, Clone, PartialEq)]
 struct Comparison {
-    operator: String,
+    operator: Operator,
     right: Operand,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Operator {
+    Equal,
+    NotEqual,
+    Less,
+    LessOrEqual,
+    Greater,
+    GreaterOrEqual,
+    /// Any other sequence of [`OPERATOR_CHARS`]. The path still parses, but a search fails when it compares.
+    Unrecognized,
+}
+
+impl Operator {
+    fn parse(text: &str) -> Self {
+        match text {
+            "==" => Self::Equal,
+            "!=" => Self::NotEqual,
+            "<" => Self::Less,
+            "<=" => Self::LessOrEqual,
+            ">" => Self::Greater,
+            ">=" => Self::GreaterOrEqual,
+            _ => Self::Unrecognized,
+        }
+    }
+
+    /// Whether operands in this order satisfy the operator; `None` if it is unrecognized.
+    fn holds_for(self, order: Ordering) -> Option<bool> {
+        match self {
+            Self::Equal => Some(order.is_eq()),
+            Self::NotEqual => Some(order.is_ne()),
+            Self::Less => Some(order.is_lt()),
+            Self::LessOrEqual => Some(order.is_le()),
+            Self::Greater => Some(order.is_gt()),
+            Self::GreaterOrEqual => Some(order.is_ge()),
+            Self::Unrecognized => None,
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -211,7 +250,7 @@ fn parse_filter(text: &str, depth: usize) -> Option<Step> {
     let (left, rest) = text.split_at(at);
     let right = rest.trim_start_matches(OPERATOR_CHARS);
 
-    let operator = rest.strip_suffix(right)?.to_owned();
+    let operator = Operator::parse(rest.strip_suffix(right)?);
     let left = parse_operand(left, depth)?;
     let right = parse_operand(right, depth)?;
     Some(Step::Filter(left, Some(Comparison { operator, right })))
@@ -361,7 +400,7 @@ impl Search {
 
         match (left?.as_slice(), self.operand(right, item)?.as_slice()) {
             ([], _) | ([_], []) => Some(false),
-            ([left], [right]) => compare(left, operator, right),
+            ([left], [right]) => compare(left, *operator, right),
             _ => None,
         }
     }
@@ -388,26 +427,18 @@ fn slice(items: &[Value], start: i64, end: Option<i64>) -> Option<&[Value]> {
 }
 
 /// Returns `None` for values of different types, even an integer and a float.
-fn compare(left: &Value, operator: &str, right: &Value) -> Option<bool> {
+fn compare(left: &Value, operator: Operator, right: &Value) -> Option<bool> {
     let order = match (left, right) {
         (Value::String(a), Value::String(b)) => a.cmp(b),
-        (Value::Bool(a), Value::Bool(b)) if matches!(operator, "==" | "!=") => a.cmp(b),
+        (Value::Bool(a), Value::Bool(b)) if matches!(operator, Operator::Equal | Operator::NotEqual) => {
+            a.cmp(b)
+        }
         (Value::Number(a), Value::Number(b)) if a.is_f64() && b.is_f64() => {
             a.as_f64().partial_cmp(&b.as_f64())?
         }
         _ => left.as_i64()?.cmp(&right.as_i64()?),
     };
-
-    let holds: fn(Ordering) -> bool = match operator {
-        "==" => Ordering::is_eq,
-        "!=" => Ordering::is_ne,
-        "<" => Ordering::is_lt,
-        "<=" => Ordering::is_le,
-        ">" => Ordering::is_gt,
-        ">=" => Ordering::is_ge,
-        _ => return None,
-    };
-    Some(holds(order))
+    operator.holds_for(order)
 }
 
 #[cfg(test)]

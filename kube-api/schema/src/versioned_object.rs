@@ -97,10 +97,14 @@ impl VersionedObject {
 
 impl ChunkedListItem for VersionedObject {
     fn length(&self) -> usize {
+        // An object without `metadata` gets no `resourceVersion`.
+        if self.version_offset == 0 {
+            return self.stored.len();
+        }
+
+        let sign = if self.revision < 0 { "-" } else { "" };
         let digits = self.revision.unsigned_abs().checked_ilog10().map_or(1, |log| log as usize + 1);
-        let version =
-            VERSION_PREFIX.len() + usize::from(self.revision < 0) + digits + self.version_end().len();
-        self.stored.len() + if self.version_offset > 0 { version } else { 0 }
+        self.stored.len() + VERSION_PREFIX.len() + sign.len() + digits + self.version_end().len()
     }
 
     fn write(&self, out: &mut Vec<u8>) {
@@ -125,6 +129,7 @@ pub struct JsonListItem {
 impl JsonListItem {
     /// Returns the length of an item, given the object's length and the bytes that the item omits.
     pub fn length_of(object_length: usize, omitted: u16) -> usize {
+        // The omitted bytes, if any, include the opening brace, which the item writes again.
         object_length - usize::from(omitted.saturating_sub(1))
     }
 }

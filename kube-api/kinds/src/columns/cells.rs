@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::spec::CellSource::{Computed, Count, Field};
 use super::spec::{
-    AGE, CREATED, ColumnSpec, EMPTY, MissingCellValue, NAME, NONE, UNKNOWN, UNSET, boolean, count, integer,
-    string, typed, wide,
+    AGE, CREATED, ColumnSpec, EMPTY, MissingCellValue, NAME, NONE, UNKNOWN, UNSET, boolean, count,
+    identifier, integer, string, typed, wide,
 };
 use super::{cell_format, human_duration, pod};
 
@@ -97,7 +97,7 @@ fn event() -> Vec<ColumnSpec> {
         string("Message", Computed(|o, _| text(o, "/message").trim().into())),
         wide("First Seen", Computed(cell_format::event_first_seen)),
         wide("Count", Computed(|o, _| cell_format::event_count(o))),
-        wide("Name", Field("/metadata/name", EMPTY)),
+        ColumnSpec { has_name_format: true, ..wide("Name", Field("/metadata/name", EMPTY)) },
     ]
 }
 
@@ -323,7 +323,7 @@ fn rbac_and_storage_columns(kind: &str) -> Vec<ColumnSpec> {
             vec![NAME, CREATED]
         }
         "StorageClass" => vec![
-            string("Name", Computed(|o, _| super::storage_class::name(o))),
+            identifier("Name", Computed(|o, _| super::storage_class::name(o))),
             string("Provisioner", Field("/provisioner", EMPTY)),
             string("ReclaimPolicy", Field("/reclaimPolicy", MissingCellValue::Text("Delete"))),
             string("VolumeBindingMode", Field("/volumeBindingMode", MissingCellValue::Text("Immediate"))),
@@ -349,7 +349,7 @@ fn rbac_and_storage_columns(kind: &str) -> Vec<ColumnSpec> {
         ],
         "VolumeAttachment" => vec![
             NAME,
-            string("Attacher", Field("/spec/attacher", EMPTY)),
+            identifier("Attacher", Field("/spec/attacher", EMPTY)),
             string("PV", Field("/spec/source/persistentVolumeName", EMPTY)),
             string("Node", Field("/spec/nodeName", EMPTY)),
             boolean("Attached", "/status/attached"),

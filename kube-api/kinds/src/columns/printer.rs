@@ -33,7 +33,7 @@ impl Column {
         Self {
             name: Cow::Borrowed(spec.name),
             ty: spec.ty,
-            format: if matches!(spec.name, "Name" | "Attacher") { "name" } else { "" },
+            format: if spec.has_name_format { "name" } else { "" },
             description: column_description(spec.name).into(),
             priority: spec.priority,
         }

@@ -36,10 +36,12 @@ pub(crate) struct ColumnSpec {
     pub(super) ty: &'static str,
     /// 0 if the column is always shown, 1 if only with `-o wide`.
     pub(super) priority: i32,
+    /// Whether the column has the OpenAPI format `name`, which tells clients that it identifies the row.
+    pub(super) has_name_format: bool,
     pub(super) cell: CellSource,
 }
 
-pub(super) const NAME: ColumnSpec = string("Name", Field("/metadata/name", EMPTY));
+pub(super) const NAME: ColumnSpec = identifier("Name", Field("/metadata/name", EMPTY));
 pub(super) const AGE: ColumnSpec = string("Age", Age("/metadata/creationTimestamp"));
 pub(super) const CREATED: ColumnSpec =
     typed("Created At", "date", Field("/metadata/creationTimestamp", EMPTY));
@@ -50,7 +52,12 @@ pub(super) const UNKNOWN: MissingCellValue = MissingCellValue::Text("<unknown>")
 pub(super) const UNSET: MissingCellValue = MissingCellValue::Text("<unset>");
 
 pub(super) const fn typed(name: &'static str, ty: &'static str, cell: CellSource) -> ColumnSpec {
-    ColumnSpec { name, ty, priority: 0, cell }
+    ColumnSpec { name, ty, priority: 0, has_name_format: false, cell }
+}
+
+/// Declares a string column with the format `name`.
+pub(super) const fn identifier(name: &'static str, cell: CellSource) -> ColumnSpec {
+    ColumnSpec { name, ty: "string", priority: 0, has_name_format: true, cell }
 }
 
 pub(super) const fn string(name: &'static str, cell: CellSource) -> ColumnSpec {
@@ -74,5 +81,5 @@ pub(super) const fn count(name: &'static str, pointer: &'static str) -> ColumnSp
 
 /// Declares a string column that is shown only with `-o wide`.
 pub(super) const fn wide(name: &'static str, cell: CellSource) -> ColumnSpec {
-    ColumnSpec { name, ty: "string", priority: 1, cell }
+    ColumnSpec { name, ty: "string", priority: 1, has_name_format: false, cell }
 }

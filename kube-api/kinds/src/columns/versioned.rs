@@ -58,10 +58,8 @@ fn changed_in_1_37(kind: &str) -> Option<Vec<ColumnSpec>> {
             wide("Kind", Field("/spec/names/kind", EMPTY)),
             wide("ShortNames", Computed(|o, _| joined(o, "/spec/names/shortNames", "", ""))),
             ColumnSpec {
-                name: "Established",
                 ty: "boolean",
-                priority: 1,
-                cell: Computed(|o, _| is_condition_true(o, "Established").into()),
+                ..wide("Established", Computed(|o, _| is_condition_true(o, "Established").into()))
             },
         ],
         _ => return None,

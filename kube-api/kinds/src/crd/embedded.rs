@@ -68,7 +68,7 @@ fn for_each_embedded(
     match value {
         Value::Object(map) => {
             for (name, value) in map.iter_mut() {
-                let Some(Some(child_schema)) = schema.child(name) else { continue };
+                let Some(child_schema) = schema.field_schema(name) else { continue };
                 let dot = if path.is_empty() { "" } else { "." };
                 let path = format!("{path}{dot}{name}");
                 if child_schema.is_embedded && value.is_object() {

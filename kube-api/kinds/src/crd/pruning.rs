@@ -72,12 +72,14 @@ impl UnknownFieldPruner {
                 return true;
             }
 
-            let child_schema = schema.child(name);
-            match child_schema {
-                Some(schema) => self.with_field(name, |pruner| pruner.prune_value(value, schema)),
-                None => self.record_unknown(name),
+            let field_schema = schema.field_schema(name);
+            if field_schema.is_none() && !schema.has_additional_properties() {
+                self.record_unknown(name);
+                return false;
             }
-            child_schema.is_some()
+
+            self.with_field(name, |pruner| pruner.prune_value(value, field_schema));
+            true
         });
     }
 
@@ -100,8 +102,10 @@ impl UnknownFieldPruner {
             if is_resource && META_FIELDS.contains(&name.as_str()) {
                 continue;
             }
-            if let Some(schema) = schema.child(name) {
-                self.with_field(name, |pruner| pruner.prune_value(value, schema));
+
+            let field_schema = schema.field_schema(name);
+            if field_schema.is_some() || schema.has_additional_properties() {
+                self.with_field(name, |pruner| pruner.prune_value(value, field_schema));
             }
         }
     }
@@ -138,7 +142,7 @@ impl UnknownFieldPruner {
 fn prune_nulls(schema: Option<&StructuralSchema>, value: &mut Value) {
     match value {
         Value::Object(map) => map.retain(|name, value| {
-            let schema = schema.and_then(|schema| schema.child(name)).flatten();
+            let schema = schema.and_then(|schema| schema.field_schema(name));
             let drops_null = schema.is_some_and(|schema| !schema.is_nullable && schema.default.is_none());
             if value.is_null() && drops_null {
                 return false;
@@ -196,7 +200,7 @@ fn apply_defaults_recursively(schema: &StructuralSchema, value: &mut Value) -> R
             }
 
             for (name, field) in map {
-                if let Some(Some(field_schema)) = schema.child(name) {
+                if let Some(field_schema) = schema.field_schema(name) {
                     apply_defaults_recursively(field_schema, field)?;
                 }
             }

@@ -152,15 +152,19 @@ impl StructuralSchema {
         Self { has_embedded: super::embedded::has_embedded_descendant(&node), ..node }
     }
 
-    /// Returns the schema of a field: `None` if the field is unknown, and `Some(None)` if it is allowed but
-    /// has no schema.
-    pub(crate) fn child(&self, name: &str) -> Option<Option<&Self>> {
+    /// Returns the schema of a field, from `properties` or else from `additionalProperties`.
+    pub(crate) fn field_schema(&self, name: &str) -> Option<&Self> {
         match (self.properties.get(name), &self.additional_properties) {
-            (Some(property), _) => Some(Some(property)),
-            (None, AdditionalProperties::Schema(schema)) => Some(Some(schema)),
-            (None, AdditionalProperties::Allowed(_)) => Some(None),
-            (None, AdditionalProperties::Unset) => None,
+            (Some(property), _) => Some(property),
+            (None, AdditionalProperties::Schema(schema)) => Some(schema),
+            (None, AdditionalProperties::Allowed(_) | AdditionalProperties::Unset) => None,
         }
+    }
+
+    /// Whether `additionalProperties` is set, so that pruning keeps fields outside `properties`. That holds even
+    /// for `false`, where validation rejects them instead.
+    pub(crate) fn has_additional_properties(&self) -> bool {
+        !matches!(self.additional_properties, AdditionalProperties::Unset)
     }
 }
 

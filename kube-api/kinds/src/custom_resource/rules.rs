@@ -9,10 +9,10 @@ use serde_json::Value;
 
 use super::custom_converter::CustomConverter;
 use crate::convert::{Converter, CrdVersions};
-use crate::crd::rules::CelValidator;
 use crate::crd::structural_schema::{StructuralSchema, VersionSchemas};
 use crate::crd::{embedded, lists, pruning, values};
 use crate::kinds::{KindRules, Lifecycle, ScalePaths};
+use crate::rules::CelValidationRules;
 
 /// The maximum number of validation errors reported for an object.
 const MAX_ERRORS: usize = 1000;
@@ -33,7 +33,7 @@ pub(super) struct CustomResourceRules {
     /// Whether the CRD is being deleted.
     pub(super) is_terminating: bool,
     /// The schema's `x-kubernetes-validations`, if it has any.
-    pub(super) cel_rules: Option<Arc<dyn CelValidator>>,
+    pub(super) cel_rules: Option<CelValidationRules>,
     /// The converter to other versions, if the CRD needs one.
     pub(super) converter: Option<Arc<dyn Converter>>,
 }

@@ -9,7 +9,7 @@ use kube_api_schema::schema::SchemaRef;
 use kube_api_values::names::NameRule;
 use serde_json::{Map, Value};
 
-use super::validate::ratchet::subtract_existing_errors;
+use super::validate::ratchet::{ValidatedObject, subtract_existing_errors};
 use super::{KindRules, ScalePaths, Strategy, convert, metadata, semantic};
 use crate::columns::Printer;
 use crate::convert::Converter;
@@ -341,9 +341,10 @@ impl Kind {
         let errors = self.hook_errors(new, old);
         match old {
             // The old object is validated as a new one, so that a rule about updates is never taken for an old error.
-            Some(old) if !errors.is_empty() && self.has_same_spec(new, old) => {
-                subtract_existing_errors((new, errors), (old, self.hook_errors(old, None)))
-            }
+            Some(old) if !errors.is_empty() && self.has_same_spec(new, old) => subtract_existing_errors(
+                ValidatedObject { object: new, errors },
+                ValidatedObject { object: old, errors: self.hook_errors(old, None) },
+            ),
             _ => errors,
         }
     }

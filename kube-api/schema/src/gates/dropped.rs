@@ -7,7 +7,7 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use serde_json::Value;
 
-use super::path_tree::PathTree;
+use super::path_tree::{PathStep, PathTree};
 use super::{FeatureGateSpec, FeatureGateState, FeatureGates, parse_gates};
 use crate::pointer::JsonLookupExt;
 use crate::schema::{self, Definition, Type};
@@ -32,9 +32,8 @@ struct GatedFields {
 /// The path of one feature-gated field in one kind.
 #[derive(Debug)]
 struct GatedFieldPath {
-    /// The path to the structs that may have the feature-gated field. Lists are traversed implicitly, and
-    /// `None` matches every value of a map.
-    path: Vec<Option<String>>,
+    /// The path to the structs that may have the feature-gated field.
+    path: Vec<PathStep>,
     name: &'static str,
     /// If set, the feature gate applies to the field only when the field contains this subfield.
     required_subfield: Option<&'static str>,
@@ -106,18 +105,18 @@ fn first_used<'f>(fields: &'f [GatedFieldPath], object: &Value) -> Option<&'f Ga
 
 impl GatedFieldPath {
     /// Returns the whole path to the value whose presence means that the field is used.
-    fn steps(&self) -> Vec<Option<String>> {
+    fn steps(&self) -> Vec<PathStep> {
         let mut steps = self.path.clone();
-        steps.push(Some(self.name.to_owned()));
+        steps.push(PathStep::Field(self.name.to_owned()));
         if let Some(subfield) = self.required_subfield {
-            steps.push(Some(subfield.to_owned()));
+            steps.push(PathStep::Field(subfield.to_owned()));
         }
         steps
     }
 
     fn warning(&self) -> Option<String> {
         let gate = self.unimplemented_gate?;
-        let path: String = self.path.iter().flat_map(|step| [step.as_deref().unwrap_or("*"), "."]).collect();
+        let path: String = self.path.iter().flat_map(|step| [step.as_str(), "."]).collect();
         Some(format!("{path}{}: dropped, the feature {gate} is not implemented", self.name))
     }
 
@@ -129,16 +128,20 @@ impl GatedFieldPath {
         }
     }
 
-    fn is_used_in(&self, value: &Value, path: &[Option<String>]) -> bool {
+    fn is_used_in(&self, value: &Value, path: &[PathStep]) -> bool {
         match (value, path) {
             (Value::Array(list), _) => list.iter().any(|element| self.is_used_in(element, path)),
-            (_, [Some(name), rest @ ..]) => value.field(name).is_some_and(|next| self.is_used_in(next, rest)),
-            (Value::Object(map), [None, rest @ ..]) => map.values().any(|next| self.is_used_in(next, rest)),
+            (_, [PathStep::Field(name), rest @ ..]) => {
+                value.field(name).is_some_and(|next| self.is_used_in(next, rest))
+            }
+            (Value::Object(map), [PathStep::AnyKey, rest @ ..]) => {
+                map.values().any(|next| self.is_used_in(next, rest))
+            }
             _ => self.is_set_on(value),
         }
     }
 
-    fn remove(&self, value: &mut Value, path: &[Option<String>]) {
+    fn remove(&self, value: &mut Value, path: &[PathStep]) {
         let is_here = path.is_empty() && self.is_set_on(value);
         match (value, path) {
             (Value::Array(list), _) => {
@@ -151,7 +154,7 @@ impl GatedFieldPath {
             }
             (Value::Object(map), [step, rest @ ..]) => {
                 for (key, next) in map {
-                    if step.as_ref().is_none_or(|name| name == key) {
+                    if step.matches(key) {
                         self.remove(next, rest);
                     }
                 }
@@ -164,7 +167,7 @@ impl GatedFieldPath {
 /// Walks a schema to find its feature-gated fields.
 struct GatedFieldFinder<'s> {
     disabled_gates: &'s [FeatureGateSpec],
-    path: Vec<Option<String>>,
+    path: Vec<PathStep>,
     /// The definitions that are being visited, to stop at recursive ones such as `JSONSchemaProps`.
     visiting: Vec<&'s str>,
     found: BTreeMap<&'static str, Vec<GatedFieldPath>>,
@@ -192,19 +195,19 @@ impl<'s> GatedFieldFinder<'s> {
         self.visiting.push(&definition.name);
         // As upstream, a StatefulSet's claim templates are validated whole. Fields are dropped from the claims.
         for property in definition.properties.iter().filter(|it| it.name != "volumeClaimTemplates") {
-            self.visit_child(Some(property.name.clone()), &property.schema.ty);
+            self.visit_child(PathStep::Field(property.name.clone()), &property.schema.ty);
         }
         self.visiting.pop();
     }
 
-    fn visit_child(&mut self, step: Option<String>, mut ty: &'s Type) {
+    fn visit_child(&mut self, step: PathStep, mut ty: &'s Type) {
         while let Type::List(element) = ty {
             ty = &element.ty;
         }
         self.path.push(step);
         match ty {
             Type::Struct(definition) => self.visit_definition(definition.get()),
-            Type::Map(value) => self.visit_child(None, &value.ty),
+            Type::Map(value) => self.visit_child(PathStep::AnyKey, &value.ty),
             _ => {}
         }
         self.path.pop();

@@ -6,16 +6,40 @@ use serde_json::Value;
 
 use crate::pointer::map_key;
 
-/// Field paths, merged by their common prefixes. Lists are traversed implicitly, and the step `None` matches
-/// every value of a map.
+/// One step of a field path. Lists need none, because they are traversed implicitly.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum PathStep {
+    /// Every value of a map.
+    AnyKey,
+    Field(String),
+}
+
+impl PathStep {
+    /// Returns the step as it is shown in a warning.
+    pub(super) fn as_str(&self) -> &str {
+        match self {
+            Self::AnyKey => "*",
+            Self::Field(name) => name,
+        }
+    }
+
+    pub(super) fn matches(&self, key: &str) -> bool {
+        match self {
+            Self::AnyKey => true,
+            Self::Field(name) => name == key,
+        }
+    }
+}
+
+/// Field paths, merged by their common prefixes.
 #[derive(Debug, Default)]
 pub(super) struct PathTree {
     is_end: bool,
-    children: BTreeMap<Option<String>, Self>,
+    children: BTreeMap<PathStep, Self>,
 }
 
 impl PathTree {
-    pub(super) fn insert(&mut self, path: impl Iterator<Item = Option<String>>) {
+    pub(super) fn insert(&mut self, path: impl Iterator<Item = PathStep>) {
         let mut tree = self;
         for step in path {
             tree = tree.children.entry(step).or_default();
@@ -30,8 +54,10 @@ impl PathTree {
             Value::Array(items) => items.iter().any(|item| self.matches(item)),
             Value::Object(fields) if !fields.is_empty() => {
                 self.children.iter().any(|(step, child)| match step {
-                    Some(name) => fields.get(map_key(name)).is_some_and(|field| child.matches(field)),
-                    None => fields.values().any(|field| child.matches(field)),
+                    PathStep::Field(name) => {
+                        fields.get(map_key(name)).is_some_and(|field| child.matches(field))
+                    }
+                    PathStep::AnyKey => fields.values().any(|field| child.matches(field)),
                 })
             }
             _ => false,
@@ -49,7 +75,10 @@ mod tests {
     fn path_tree_matches_through_lists_and_maps() {
         let mut tree = PathTree::default();
         for path in ["a.b", "a.c.*.d"] {
-            tree.insert(path.split('.').map(|step| (step != "*").then(|| step.to_owned())));
+            tree.insert(path.split('.').map(|step| match step {
+                "*" => PathStep::AnyKey,
+                name => PathStep::Field(name.to_owned()),
+            }));
         }
         let cases = [
             (json!({"a": [{}, {"b": null}]}), true),

@@ -158,14 +158,25 @@ fn elements_from(document: &Value, path: &str) -> usize {
 
 /// Estimates the size of a value as JSON, in bytes.
 fn estimated_size(value: &Value) -> usize {
+    /// The brackets, braces or quotes around a value.
+    const DELIMITERS: usize = "[]".len();
+    const ITEM_PUNCTUATION: usize = ",".len();
+    const FIELD_PUNCTUATION: usize = r#""":,"#.len();
+    /// A flat estimate, which saves formatting each number.
+    const NUMBER: usize = 8;
+
     match value {
-        Value::Array(items) => items.iter().fold(2, |sum, item| sum + 1 + estimated_size(item)),
-        Value::Object(map) => {
-            map.iter().fold(2, |sum, (key, value)| sum + key.len() + 4 + estimated_size(value))
+        Value::Array(items) => {
+            let sizes = items.iter().map(|item| ITEM_PUNCTUATION + estimated_size(item));
+            DELIMITERS + sizes.sum::<usize>()
         }
-        Value::String(text) => text.len() + 2,
-        Value::Number(_) => 8,
-        Value::Bool(_) | Value::Null => 4,
+        Value::Object(map) => {
+            let sizes = map.iter().map(|(key, value)| key.len() + FIELD_PUNCTUATION + estimated_size(value));
+            DELIMITERS + sizes.sum::<usize>()
+        }
+        Value::String(text) => DELIMITERS + text.len(),
+        Value::Number(_) => NUMBER,
+        Value::Bool(_) | Value::Null => "null".len(),
     }
 }
 

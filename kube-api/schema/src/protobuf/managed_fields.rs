@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 
 use super::envelope::{MAGIC, MAX_DEPTH, ProtobufEnvelope, parse_envelope};
 use super::read::decode_message;
-use super::special::first_field_bytes;
+use super::special::read_wrapped_bytes;
 use super::table::{self, MessageDescriptor, ProtobufFieldType};
 use super::wire::{WireReader, WireValue};
 
@@ -71,7 +71,7 @@ fn decode_entry<'b>(
     let (before, rest) = split_before(entry, FIELDS_V1)?;
     let mut after = WireReader(rest);
     let (_, WireValue::Bytes(fields)) = after.next()?? else { return None };
-    let fields = first_field_bytes(fields).filter(|json| json.starts_with(b"{"))?;
+    let fields = read_wrapped_bytes(fields).filter(|json| json.starts_with(b"{"))?;
 
     let others = decode_map(&[before, after.0].concat(), message)?;
     let mut members: BTreeMap<_, _> =

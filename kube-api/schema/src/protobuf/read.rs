@@ -6,7 +6,8 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value};
 
 use super::special::{
-    TimePrecision, WRAPPED_FIELD, first_field_bytes, read_int_or_string, read_strings, read_time,
+    BOOL_UNION_ALLOWS_FIELD, BOOL_UNION_SCHEMA_FIELD, LIST_UNION_ITEMS_FIELD, LIST_UNION_SCHEMA_FIELD,
+    TimePrecision, WRAPPED_FIELD, read_int_or_string, read_strings, read_time, read_wrapped_bytes,
 };
 use super::table::{FieldDescriptor, FieldPresence, MessageDescriptor, ProtobufFieldType, SchemaUnion};
 use super::wire::{MAP_KEY_FIELD, MAP_VALUE_FIELD, WireReader, WireValue};
@@ -133,14 +134,14 @@ fn decode_length_delimited(ty: &ProtobufFieldType, bytes: &[u8], depth: usize) -
     Some(match ty {
         ProtobufFieldType::String => decode_string(bytes)?.into(),
         ProtobufFieldType::Bytes => STANDARD.encode(bytes).into(),
-        ProtobufFieldType::Quantity => match first_field_bytes(bytes)? {
+        ProtobufFieldType::Quantity => match read_wrapped_bytes(bytes)? {
             [] => "0".into(),
             text => decode_string(text)?.into(),
         },
         ProtobufFieldType::IntOrString => read_int_or_string(bytes)?,
         ProtobufFieldType::Time => read_time(bytes, TimePrecision::Seconds)?,
         ProtobufFieldType::MicroTime => read_time(bytes, TimePrecision::Micros)?,
-        ProtobufFieldType::Json => match first_field_bytes(bytes)? {
+        ProtobufFieldType::Json => match read_wrapped_bytes(bytes)? {
             [] => Value::Null,
             json => crate::json_reader::decode_embedded_json(json).ok()?,
         },
@@ -163,8 +164,7 @@ fn decode_object(inner: &MessageDescriptor, bytes: &[u8], depth: usize) -> Optio
     Some(Value::Object(map))
 }
 
-/// Decodes a union of a schema and another type. `JSONSchemaPropsOrBool` has the boolean in field 1 and the
-/// schema in field 2. The other unions have the schema in field 1 and their list in field 2.
+/// Decodes a union of a schema and another type. If both are set, the schema wins.
 fn decode_schema_union(
     either: SchemaUnion,
     schema: &MessageDescriptor,
@@ -175,11 +175,14 @@ fn decode_schema_union(
     let mut schemas = Vec::new();
     for field in WireReader(bytes) {
         match (either, field?) {
-            (SchemaUnion::Bool, (1, WireValue::Number(number))) => is_allowed = number != 0,
-            (SchemaUnion::Bool, (2, WireValue::Bytes(bytes))) | (_, (1, WireValue::Bytes(bytes))) => {
+            (SchemaUnion::Bool, (BOOL_UNION_ALLOWS_FIELD, WireValue::Number(number))) => {
+                is_allowed = number != 0
+            }
+            (SchemaUnion::Bool, (BOOL_UNION_SCHEMA_FIELD, WireValue::Bytes(bytes)))
+            | (_, (LIST_UNION_SCHEMA_FIELD, WireValue::Bytes(bytes))) => {
                 return decode_object(schema, bytes, depth);
             }
-            (SchemaUnion::Schemas, (2, WireValue::Bytes(bytes))) => {
+            (SchemaUnion::Schemas, (LIST_UNION_ITEMS_FIELD, WireValue::Bytes(bytes))) => {
                 charge(MemoryCost::ITEM)?;
                 schemas.push(decode_object(schema, bytes, depth)?);
             }
@@ -189,6 +192,6 @@ fn decode_schema_union(
     Some(match either {
         SchemaUnion::Bool => is_allowed.into(),
         SchemaUnion::Schemas => Value::Array(schemas),
-        SchemaUnion::Strings => Value::Array(read_strings(bytes, 2)?),
+        SchemaUnion::Strings => Value::Array(read_strings(bytes, LIST_UNION_ITEMS_FIELD)?),
     })
 }

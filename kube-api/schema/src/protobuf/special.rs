@@ -18,6 +18,14 @@ pub(super) const STRING_FIELD: u32 = 3;
 pub(super) const SECONDS_FIELD: u32 = 1;
 pub(super) const NANOS_FIELD: u32 = 2;
 
+/// The field numbers of `JSONSchemaPropsOrBool`.
+pub(super) const BOOL_UNION_ALLOWS_FIELD: u32 = 1;
+pub(super) const BOOL_UNION_SCHEMA_FIELD: u32 = 2;
+
+/// The field numbers of the unions of a schema and a list, such as `JSONSchemaPropsOrArray`.
+pub(super) const LIST_UNION_SCHEMA_FIELD: u32 = 1;
+pub(super) const LIST_UNION_ITEMS_FIELD: u32 = 2;
+
 /// The Unix seconds of Go's zero time (year 1), which means unset.
 const GO_ZERO_TIME: i64 = -62_135_596_800;
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
@@ -119,7 +127,7 @@ pub(super) fn read_strings(bytes: &[u8], number: u32) -> Option<Vec<Value>> {
 }
 
 /// Returns the bytes that a wrapper message holds. If the field is repeated, the last occurrence wins.
-pub(super) fn first_field_bytes(bytes: &[u8]) -> Option<&[u8]> {
+pub(super) fn read_wrapped_bytes(bytes: &[u8]) -> Option<&[u8]> {
     let mut found: &[u8] = &[];
     for field in WireReader(bytes) {
         if let (WRAPPED_FIELD, WireValue::Bytes(bytes)) = field? {

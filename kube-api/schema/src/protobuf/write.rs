@@ -5,7 +5,10 @@ use base64::engine::general_purpose::STANDARD;
 use kube_api_values::json::escape_html;
 use serde_json::{Map, Value};
 
-use super::special::{self, TimePrecision, WRAPPED_FIELD};
+use super::special::{
+    self, BOOL_UNION_ALLOWS_FIELD, BOOL_UNION_SCHEMA_FIELD, LIST_UNION_ITEMS_FIELD, LIST_UNION_SCHEMA_FIELD,
+    TimePrecision, WRAPPED_FIELD,
+};
 use super::table::{FieldDescriptor, FieldPresence, MessageDescriptor, ProtobufFieldType, SchemaUnion};
 use super::wire::{MAP_KEY_FIELD, MAP_VALUE_FIELD, ReverseWriter};
 
@@ -98,8 +101,7 @@ fn encode_strings(out: &mut ReverseWriter, number: u32, value: &Value) {
     }
 }
 
-/// Encodes a union of a schema and another type. `JSONSchemaPropsOrBool` has the boolean in field 1 and the
-/// schema in field 2. The other unions have the schema in field 1 and their list in field 2.
+/// Encodes a union of a schema and another type.
 fn encode_schema_union(
     out: &mut ReverseWriter,
     either: SchemaUnion,
@@ -108,15 +110,19 @@ fn encode_schema_union(
 ) {
     match (either, value) {
         (SchemaUnion::Bool, Value::Object(map)) => {
-            out.nested(2, |out| encode_message(out, schema, map));
-            out.number(1, 1);
+            out.nested(BOOL_UNION_SCHEMA_FIELD, |out| encode_message(out, schema, map));
+            out.number(BOOL_UNION_ALLOWS_FIELD, u64::from(true));
         }
-        (_, Value::Object(map)) => out.nested(1, |out| encode_message(out, schema, map)),
-        (SchemaUnion::Bool, value) => out.number(1, (value == &Value::Bool(true)).into()),
-        (SchemaUnion::Strings, value) => encode_strings(out, 2, value),
+        (_, Value::Object(map)) => {
+            out.nested(LIST_UNION_SCHEMA_FIELD, |out| encode_message(out, schema, map))
+        }
+        (SchemaUnion::Bool, value) => {
+            out.number(BOOL_UNION_ALLOWS_FIELD, u64::from(*value == Value::Bool(true)))
+        }
+        (SchemaUnion::Strings, value) => encode_strings(out, LIST_UNION_ITEMS_FIELD, value),
         (SchemaUnion::Schemas, value) => {
             for value in value.as_array().into_iter().flatten().rev() {
-                out.nested(2, |out| encode_object(out, schema, value));
+                out.nested(LIST_UNION_ITEMS_FIELD, |out| encode_object(out, schema, value));
             }
         }
     }

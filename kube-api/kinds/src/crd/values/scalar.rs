@@ -42,10 +42,14 @@ pub(super) fn validate_type(
     if let Some(validations) = &schema.validations
         && !validations.format.is_empty()
     {
+        // With a `format`, the message compares formats instead of types, except for strings and arrays.
         if !matches!(value, Value::String(_) | Value::Array(_)) {
             return Some(context.type_violation(&validations.format, actual_format));
         }
-        if !expected.contains(&"number") && !expected.contains(&"integer") {
+
+        // A string or an array passes for any type with a `format`, unless that type is numeric.
+        let expects_number = expected.contains(&"number") || expected.contains(&"integer");
+        if !expects_number {
             return None;
         }
     }

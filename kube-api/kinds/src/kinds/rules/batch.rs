@@ -11,7 +11,7 @@ pub(super) fn job() -> BuiltinRules {
     BuiltinRules {
         set_defaults: default,
         on_create: generate_selector,
-        pod_pointer: "/spec/template",
+        pod_pointer: Some("/spec/template"),
         warnings: warnings::job,
         spec_warnings: Some(warnings::job_spec),
         ..BuiltinRules::NONE
@@ -21,7 +21,7 @@ pub(super) fn job() -> BuiltinRules {
 pub(super) fn cron_job() -> BuiltinRules {
     BuiltinRules {
         set_defaults: |cron_job| pod::default_template(cron_job, "/spec/jobTemplate/spec/template"),
-        pod_pointer: "/spec/jobTemplate/spec/template",
+        pod_pointer: Some("/spec/jobTemplate/spec/template"),
         warnings: warnings::cron_job,
         spec_warnings: Some(warnings::cron_job_spec),
         ..BuiltinRules::NONE

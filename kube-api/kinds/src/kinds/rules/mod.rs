@@ -45,7 +45,7 @@ struct BuiltinRules {
     on_create: fn(&mut Value),
     /// The JSON pointer of the object's pod spec or pod template, which must change only when a client
     /// changes it; see [`stored_pod_spec`].
-    pod_pointer: &'static str,
+    pod_pointer: Option<&'static str>,
     /// The kind's schema, if it has a pod spec or pod template.
     schema: Option<SchemaRef>,
     on_update: fn(&mut Value, &Value),
@@ -77,7 +77,7 @@ impl BuiltinRules {
         table_defaults: DefaultingRules::NONE,
         set_defaults: |_| {},
         on_create: |_| {},
-        pod_pointer: "",
+        pod_pointer: None,
         schema: None,
         on_update: |_, _| {},
         on_status_update: |_, _| {},
@@ -120,8 +120,8 @@ impl KindRules for BuiltinRules {
     }
 
     fn prepare_update(&self, new: &mut Value, old: &Value) {
-        if !self.pod_pointer.is_empty() {
-            stored_pod_spec::restore_if_only_defaulted(self, self.pod_pointer, new, old);
+        if let Some(pointer) = self.pod_pointer {
+            stored_pod_spec::restore_if_only_defaulted(self, pointer, new, old);
         }
         (self.on_update)(new, old);
     }
@@ -199,7 +199,7 @@ pub(super) fn for_kind(gates: BehaviorGates, group: &str, kind: &str) -> Arc<dyn
     let level = gates.level;
     let hooks = hooks_for(group, kind).unwrap_or(BuiltinRules::NONE);
     let hooks = versioned::with_version_changes(level, group, kind, hooks);
-    let schema = if hooks.pod_pointer.is_empty() { None } else { schema_of(level, group, kind) };
+    let schema = if hooks.pod_pointer.is_some() { schema_of(level, group, kind) } else { None };
 
     Arc::new(BuiltinRules {
         table_defaults: DefaultingRules::from_table(level, &format!("{group}/{kind}")),
@@ -233,7 +233,7 @@ fn hooks_for(group: &str, kind: &str) -> Option<BuiltinRules> {
         ("", "LimitRange") => small_kinds::limit_range(),
         ("", "PodTemplate") => BuiltinRules {
             set_defaults: |object| pod::default_template(object, "/template"),
-            pod_pointer: "/template",
+            pod_pointer: Some("/template"),
             warnings: warnings::pod_template,
             ..BuiltinRules::NONE
         },

@@ -29,7 +29,7 @@ pub(super) fn rules() -> BuiltinRules {
     BuiltinRules {
         set_defaults: default_with_pod_resources,
         on_create: prepare_create,
-        pod_pointer: "/spec",
+        pod_pointer: Some("/spec"),
         on_status_update: keep_omitted_status,
         warnings: warnings::pod,
         ..BuiltinRules::NONE

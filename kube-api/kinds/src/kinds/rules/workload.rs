@@ -12,7 +12,7 @@ fn default_template(object: &mut Value) {
 pub(super) fn with_template() -> BuiltinRules {
     BuiltinRules {
         set_defaults: default_template,
-        pod_pointer: "/spec/template",
+        pod_pointer: Some("/spec/template"),
         warnings: warnings::workload,
         spec_warnings: Some(warnings::workload_spec),
         ..BuiltinRules::NONE

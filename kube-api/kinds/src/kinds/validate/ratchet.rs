@@ -34,9 +34,10 @@ impl Kind {
         self.default(&mut new);
         self.default(&mut old);
 
-        let new_errors = self.rules.validate(&new);
-        let old_errors = self.rules.validate(&old);
-        let mut errors = subtract_existing_errors((&new, new_errors), (&old, old_errors));
+        let mut errors = subtract_existing_errors(
+            ValidatedObject { object: &new, errors: self.rules.validate(&new) },
+            ValidatedObject { object: &old, errors: self.rules.validate(&old) },
+        );
         if self.level() >= Level::V1_37 {
             super::security::allow_existing_sys_admin(&mut errors, &old);
         }
@@ -44,21 +45,27 @@ impl Kind {
     }
 }
 
-/// Removes from the new object's errors those that the old object had too.
+/// An object with its validation errors, whose field paths refer to it.
+pub(in crate::kinds) struct ValidatedObject<'v> {
+    pub(in crate::kinds) object: &'v Value,
+    pub(in crate::kinds) errors: Vec<FieldError>,
+}
+
+/// Returns the new object's errors, without those that the old object had too.
 pub(in crate::kinds) fn subtract_existing_errors(
-    (new, new_errors): (&Value, Vec<FieldError>),
-    (old, old_errors): (&Value, Vec<FieldError>),
+    new: ValidatedObject<'_>,
+    old: ValidatedObject<'_>,
 ) -> Vec<FieldError> {
     let mut old_by_key: HashMap<_, Vec<FieldError>> = HashMap::new();
-    for error in old_errors {
+    for error in old.errors {
         old_by_key.entry(error_key(&error)).or_default().push(error);
     }
 
     let mut remaining = Vec::new();
-    for error in new_errors {
+    for error in new.errors {
         if let Some(candidates) = old_by_key.get_mut(&error_key(&error))
             && let Some(index) =
-                candidates.iter().position(|known| is_value_unchanged(new, &error, old, known))
+                candidates.iter().position(|known| is_value_unchanged(new.object, &error, old.object, known))
         {
             // Each old error excuses only one new error, so that an update cannot add copies of an invalid item.
             candidates.swap_remove(index);

@@ -6,6 +6,7 @@ use kube_api_schema::gates::BehaviorGates;
 use serde_json::Value;
 
 use super::check::FieldConstraint::{Gated, Object, StrictFormat, Update, With};
+use super::ratchet::ValidatedObject;
 use super::{
     CompiledFieldRules, FieldRule, allocation, autoscaler, certificate, classes, cluster_network, device,
     endpoints, event, flow_control, ingress, job, job_status, load_balancer, network_policy, node, object,
@@ -15,72 +16,104 @@ use super::{
 };
 use crate::crd::check::{validate, validate_update};
 
-/// One row per kind: the first segment of its API group, its name, its object rules and its status rules.
-#[rustfmt::skip]
-const KINDS: &[(&str, &str, &[FieldRule], &[FieldRule])] = &[
-    ("", "ConfigMap", object::CONFIG_MAP, &[]),
-    ("", "Endpoints", endpoints::ENDPOINTS, &[]),
-    ("", "Event", event::CORE_EVENT, &[]),
-    ("", "LimitRange", &[("", Object(resources::limit_range))], &[]),
-    ("", "Namespace", object::NAMESPACE, status::NAMESPACE),
-    ("", "Node", node::NODE, node::STATUS),
-    ("", "PersistentVolume", persistent_volume::PERSISTENT_VOLUME, &[]),
-    ("", "PersistentVolumeClaim", pvc::CLAIM, status::CLAIM),
-    ("", "Pod", pod::POD, pod_status::STATUS),
-    ("", "PodTemplate", &[("template", With(pod::validate_standalone_template))], &[]),
-    ("", "ReplicationController", &[("", Object(workload::validate_replication_controller))], status::REPLICA_SET),
-    ("", "ResourceQuota", quota::QUOTA, quota::STATUS),
-    ("", "Secret", object::SECRET, &[]),
-    ("", "Service", service::SERVICE, load_balancer::SERVICE),
-    ("admissionregistration", "MutatingAdmissionPolicy", registration::MUTATING_POLICY, &[]),
-    ("admissionregistration", "MutatingAdmissionPolicyBinding", registration::MUTATING_BINDING, &[]),
-    ("admissionregistration", "MutatingWebhookConfiguration", registration::WEBHOOKS, &[]),
-    ("admissionregistration", "ValidatingAdmissionPolicy", registration::POLICY, status::POLICY),
-    ("admissionregistration", "ValidatingAdmissionPolicyBinding", registration::BINDING, &[]),
-    ("admissionregistration", "ValidatingWebhookConfiguration", registration::WEBHOOKS, &[]),
-    ("apiextensions", "CustomResourceDefinition", &[("", Object(validate)), ("", Update(validate_update))], &[]),
-    ("apiregistration", "APIService", cluster_network::API_SERVICE, status::API_SERVICE),
-    ("apps", "ControllerRevision", object::CONTROLLER_REVISION, &[]),
-    ("apps", "DaemonSet", workload::DAEMON_SET, status::DAEMON_SET),
-    ("apps", "Deployment", workload::DEPLOYMENT, status::DEPLOYMENT),
-    ("apps", "ReplicaSet", workload::REPLICA_SET, status::REPLICA_SET),
-    ("apps", "StatefulSet", stateful::STATEFUL_SET, status::STATEFUL_SET),
-    ("autoscaling", "HorizontalPodAutoscaler", autoscaler::AUTOSCALER, status::AUTOSCALER),
-    ("batch", "CronJob", schedule::CRON_JOB, &[]),
-    ("batch", "Job", job::JOB, job_status::STATUS),
-    ("certificates", "CertificateSigningRequest", certificate::SIGNING_REQUEST, &[("", Update(certificate::validate_status_update))]),
-    ("certificates", "ClusterTrustBundle", trust_bundle::BUNDLE, &[]),
-    ("certificates", "PodCertificateRequest", pod_certificate::REQUEST, pod_certificate::STATUS),
-    ("coordination", "Lease", object::LEASE, &[]),
-    ("discovery", "EndpointSlice", endpoints::SLICE, &[]),
-    ("events", "Event", event::EVENTS_V1_EVENT, &[]),
-    ("flowcontrol", "FlowSchema", flow_control::FLOW_SCHEMA, status::FLOW_CONTROL),
-    ("flowcontrol", "PriorityLevelConfiguration", flow_control::PRIORITY_LEVEL, status::FLOW_CONTROL),
-    ("networking", "IPAddress", cluster_network::IP_ADDRESS, &[]),
-    ("networking", "Ingress", ingress::INGRESS, load_balancer::INGRESS),
-    ("networking", "IngressClass", ingress::INGRESS_CLASS, &[]),
-    ("networking", "NetworkPolicy", network_policy::NETWORK_POLICY, &[]),
-    ("networking", "ServiceCIDR", cluster_network::SERVICE_CIDR, &[]),
-    ("node", "RuntimeClass", classes::RUNTIME_CLASS, &[]),
-    ("policy", "PodDisruptionBudget", &[("spec", With(classes::validate_disruption_budget))], status::DISRUPTION_BUDGET),
-    ("rbac", "ClusterRole", rbac::CLUSTER_ROLE, &[]),
-    ("rbac", "ClusterRoleBinding", rbac::CLUSTER_ROLE_BINDING, &[]),
-    ("rbac", "Role", rbac::ROLE, &[]),
-    ("rbac", "RoleBinding", rbac::ROLE_BINDING, &[]),
-    ("resource", "DeviceClass", device::CLASS, &[]),
-    ("resource", "DeviceTaintRule", resource_slice::TAINT_RULE, status::TAINT_RULE),
-    ("resource", "ResourceClaim", device::CLAIM, allocation::STATUS),
-    ("resource", "ResourceClaimTemplate", device::TEMPLATE, &[]),
-    ("resource", "ResourceSlice", resource_slice::SLICE, &[]),
-    ("scheduling", "PriorityClass", classes::PRIORITY_CLASS, &[]),
-    ("storage", "CSIDriver", storage::CSI_DRIVER, &[]),
-    ("storage", "CSINode", storage::CSI_NODE, &[]),
-    ("storage", "CSIStorageCapacity", storage::CSI_STORAGE_CAPACITY, &[]),
-    ("storage", "StorageClass", storage::STORAGE_CLASS, &[]),
-    ("storage", "VolumeAttachment", storage::VOLUME_ATTACHMENT, storage::VOLUME_ATTACHMENT_STATUS),
-    ("storage", "VolumeAttributesClass", storage::VOLUME_ATTRIBUTES_CLASS, &[]),
-    ("storagemigration", "StorageVersionMigration", object::STORAGE_VERSION_MIGRATION, status::MIGRATION),
+/// The validation rules of one built-in kind, before they are compiled.
+#[derive(Clone, Copy)]
+struct KindFieldRules {
+    /// The first label of the API group, such as `rbac`; empty for the core group.
+    group: &'static str,
+    kind: &'static str,
+    /// The rules for writes to the main resource.
+    object: &'static [FieldRule],
+    /// The rules for writes to the `status` subresource.
+    status: &'static [FieldRule],
+}
+
+impl KindFieldRules {
+    const fn with_status(self, status: &'static [FieldRule]) -> Self {
+        Self { status, ..self }
+    }
+}
+
+const fn rules(group: &'static str, kind: &'static str, object: &'static [FieldRule]) -> KindFieldRules {
+    KindFieldRules { group, kind, object, status: &[] }
+}
+
+const KINDS: &[KindFieldRules] = &[
+    rules("", "ConfigMap", object::CONFIG_MAP),
+    rules("", "Endpoints", endpoints::ENDPOINTS),
+    rules("", "Event", event::CORE_EVENT),
+    rules("", "LimitRange", LIMIT_RANGE),
+    rules("", "Namespace", object::NAMESPACE).with_status(status::NAMESPACE),
+    rules("", "Node", node::NODE).with_status(node::STATUS),
+    rules("", "PersistentVolume", persistent_volume::PERSISTENT_VOLUME),
+    rules("", "PersistentVolumeClaim", pvc::CLAIM).with_status(status::CLAIM),
+    rules("", "Pod", pod::POD).with_status(pod_status::STATUS),
+    rules("", "PodTemplate", POD_TEMPLATE),
+    rules("", "ReplicationController", REPLICATION_CONTROLLER).with_status(status::REPLICA_SET),
+    rules("", "ResourceQuota", quota::QUOTA).with_status(quota::STATUS),
+    rules("", "Secret", object::SECRET),
+    rules("", "Service", service::SERVICE).with_status(load_balancer::SERVICE),
+    rules("admissionregistration", "MutatingAdmissionPolicy", registration::MUTATING_POLICY),
+    rules("admissionregistration", "MutatingAdmissionPolicyBinding", registration::MUTATING_BINDING),
+    rules("admissionregistration", "MutatingWebhookConfiguration", registration::WEBHOOKS),
+    rules("admissionregistration", "ValidatingAdmissionPolicy", registration::POLICY)
+        .with_status(status::POLICY),
+    rules("admissionregistration", "ValidatingAdmissionPolicyBinding", registration::BINDING),
+    rules("admissionregistration", "ValidatingWebhookConfiguration", registration::WEBHOOKS),
+    rules("apiextensions", "CustomResourceDefinition", CRD),
+    rules("apiregistration", "APIService", cluster_network::API_SERVICE).with_status(status::API_SERVICE),
+    rules("apps", "ControllerRevision", object::CONTROLLER_REVISION),
+    rules("apps", "DaemonSet", workload::DAEMON_SET).with_status(status::DAEMON_SET),
+    rules("apps", "Deployment", workload::DEPLOYMENT).with_status(status::DEPLOYMENT),
+    rules("apps", "ReplicaSet", workload::REPLICA_SET).with_status(status::REPLICA_SET),
+    rules("apps", "StatefulSet", stateful::STATEFUL_SET).with_status(status::STATEFUL_SET),
+    rules("autoscaling", "HorizontalPodAutoscaler", autoscaler::AUTOSCALER).with_status(status::AUTOSCALER),
+    rules("batch", "CronJob", schedule::CRON_JOB),
+    rules("batch", "Job", job::JOB).with_status(job_status::STATUS),
+    rules("certificates", "CertificateSigningRequest", certificate::SIGNING_REQUEST).with_status(CSR_STATUS),
+    rules("certificates", "ClusterTrustBundle", trust_bundle::BUNDLE),
+    rules("certificates", "PodCertificateRequest", pod_certificate::REQUEST)
+        .with_status(pod_certificate::STATUS),
+    rules("coordination", "Lease", object::LEASE),
+    rules("discovery", "EndpointSlice", endpoints::SLICE),
+    rules("events", "Event", event::EVENTS_V1_EVENT),
+    rules("flowcontrol", "FlowSchema", flow_control::FLOW_SCHEMA).with_status(status::FLOW_CONTROL),
+    rules("flowcontrol", "PriorityLevelConfiguration", flow_control::PRIORITY_LEVEL)
+        .with_status(status::FLOW_CONTROL),
+    rules("networking", "IPAddress", cluster_network::IP_ADDRESS),
+    rules("networking", "Ingress", ingress::INGRESS).with_status(load_balancer::INGRESS),
+    rules("networking", "IngressClass", ingress::INGRESS_CLASS),
+    rules("networking", "NetworkPolicy", network_policy::NETWORK_POLICY),
+    rules("networking", "ServiceCIDR", cluster_network::SERVICE_CIDR),
+    rules("node", "RuntimeClass", classes::RUNTIME_CLASS),
+    rules("policy", "PodDisruptionBudget", DISRUPTION_BUDGET).with_status(status::DISRUPTION_BUDGET),
+    rules("rbac", "ClusterRole", rbac::CLUSTER_ROLE),
+    rules("rbac", "ClusterRoleBinding", rbac::CLUSTER_ROLE_BINDING),
+    rules("rbac", "Role", rbac::ROLE),
+    rules("rbac", "RoleBinding", rbac::ROLE_BINDING),
+    rules("resource", "DeviceClass", device::CLASS),
+    rules("resource", "DeviceTaintRule", resource_slice::TAINT_RULE).with_status(status::TAINT_RULE),
+    rules("resource", "ResourceClaim", device::CLAIM).with_status(allocation::STATUS),
+    rules("resource", "ResourceClaimTemplate", device::TEMPLATE),
+    rules("resource", "ResourceSlice", resource_slice::SLICE),
+    rules("scheduling", "PriorityClass", classes::PRIORITY_CLASS),
+    rules("storage", "CSIDriver", storage::CSI_DRIVER),
+    rules("storage", "CSINode", storage::CSI_NODE),
+    rules("storage", "CSIStorageCapacity", storage::CSI_STORAGE_CAPACITY),
+    rules("storage", "StorageClass", storage::STORAGE_CLASS),
+    rules("storage", "VolumeAttachment", storage::VOLUME_ATTACHMENT)
+        .with_status(storage::VOLUME_ATTACHMENT_STATUS),
+    rules("storage", "VolumeAttributesClass", storage::VOLUME_ATTRIBUTES_CLASS),
+    rules("storagemigration", "StorageVersionMigration", object::STORAGE_VERSION_MIGRATION)
+        .with_status(status::MIGRATION),
 ];
+
+const CRD: &[FieldRule] = &[("", Object(validate)), ("", Update(validate_update))];
+const CSR_STATUS: &[FieldRule] = &[("", Update(certificate::validate_status_update))];
+const DISRUPTION_BUDGET: &[FieldRule] = &[("spec", With(classes::validate_disruption_budget))];
+const LIMIT_RANGE: &[FieldRule] = &[("", Object(resources::limit_range))];
+const POD_TEMPLATE: &[FieldRule] = &[("template", With(pod::validate_standalone_template))];
+const REPLICATION_CONTROLLER: &[FieldRule] = &[("", Object(workload::validate_replication_controller))];
 
 /// API groups in which finalizer names need no domain prefix.
 const UNQUALIFIED_FINALIZER_GROUPS: [&str; 6] =
@@ -115,12 +148,9 @@ impl KindValidator {
             object.extend_from_slice(FINALIZERS);
         }
 
-        for &(row_group, row_kind, object_rules, status_rules) in KINDS {
-            if row_group == group && row_kind == kind {
-                object.extend_from_slice(object_rules);
-                status.extend_from_slice(status_rules);
-                break;
-            }
+        if let Some(row) = KINDS.iter().find(|row| row.group == group && row.kind == kind) {
+            object.extend_from_slice(row.object);
+            status.extend_from_slice(row.status);
         }
 
         // The rules that depend on the version come last, so they do not move the other errors.
@@ -158,7 +188,10 @@ impl KindValidator {
         let mut errors = self.status.validate_object(new, &Value::Null).0;
         if !errors.is_empty() {
             let old_errors = self.status.validate_object(old, &Value::Null).0;
-            errors = ratchet::subtract_existing_errors((new, errors), (old, old_errors));
+            errors = ratchet::subtract_existing_errors(
+                ValidatedObject { object: new, errors },
+                ValidatedObject { object: old, errors: old_errors },
+            );
         }
         errors.extend(self.status_changes.validate_object(new, old).0);
         errors
