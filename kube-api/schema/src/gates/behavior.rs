@@ -6,6 +6,15 @@ use super::{FeatureGateSpec, FeatureGates};
 use crate::Level;
 use crate::level::LEVEL_COUNT;
 
+/// The states of one gate over time.
+struct GateHistory {
+    name: &'static str,
+    /// The state in each Kubernetes version, in the order of [`Level::ALL`].
+    states: [FeatureGateState; LEVEL_COUNT],
+}
+
+/// Defines [`BehaviorGate`] and [`TABLE`] from one list. Requests look a gate up by its discriminant, so the two
+/// must have the same order, which separate definitions could not guarantee.
 macro_rules! behavior_gates {
     ($($name:ident: $states:expr,)*) => {
         /// A feature gate that guards no field, under upstream's name.
@@ -14,11 +23,12 @@ macro_rules! behavior_gates {
             $($name,)*
         }
 
-        /// The name of each gate and its state in each Kubernetes version, in the order of the variants.
-        const TABLE: &[(&str, [FeatureGateState; LEVEL_COUNT])] = &[$((stringify!($name), $states),)*];
+        /// The history of each gate, in the order of the variants.
+        const TABLE: &[GateHistory] = &[$(GateHistory { name: stringify!($name), states: $states },)*];
     };
 }
 
+// The columns are Kubernetes 1.35, 1.36 and 1.37.
 behavior_gates! {
     APIServerIdentity: [On, On, On],
     AllowUnsafeMalformedObjectDeletion: [Off, Off, On],
@@ -83,6 +93,6 @@ pub(super) fn specs(level: Level) -> impl Iterator<Item = FeatureGateSpec> {
 }
 
 fn spec(level: Level, index: usize) -> FeatureGateSpec {
-    let (name, states) = TABLE[index];
-    FeatureGateSpec { name, state: states[level as usize], fields: Vec::new() }
+    let gate = &TABLE[index];
+    FeatureGateSpec { name: gate.name, state: gate.states[level as usize], fields: Vec::new() }
 }

@@ -33,17 +33,14 @@ fn split_definitions(level: Level) -> Vec<LazyDefinition> {
     while start < text.len() {
         let rest = text.get(start..).unwrap_or_default();
         let (name, body) = rest.split_once('\n').unwrap_or((rest, ""));
-        let mut end = 0;
-        for entry in body.split_inclusive('\n') {
-            if !entry.starts_with(' ') {
-                break;
-            }
-            end += entry.len();
-        }
-        let body = body.get(..end).unwrap_or_default();
+        let indented = body.split_inclusive('\n').take_while(|entry| entry.starts_with(' '));
+        let body_length: usize = indented.map(str::len).sum();
+        let body = body.get(..body_length).unwrap_or_default();
         slots.push(LazyDefinition { level, name, body, line, parsed: OnceLock::new() });
-        line += 1 + body.lines().filter(|l| parse::is_property(l)).count();
-        start += name.len() + 1 + end;
+
+        // The descriptions file has one line for the definition, and one for each of its properties.
+        line += 1 + body.lines().filter(|entry| parse::is_property(entry)).count();
+        start += name.len() + "\n".len() + body_length;
     }
     slots
 }
@@ -71,6 +68,7 @@ pub(super) fn by_short_name(level: Level, name: &str) -> Option<SchemaRef> {
 const API_PREFIX: &str = "io.k8s.api.";
 const META_PREFIX: &str = "io.k8s.apimachinery.pkg.apis.";
 
+/// Abbreviates a name as `structure.txt` does: without [`API_PREFIX`], and with `~` for [`META_PREFIX`].
 fn to_short_name(name: &str) -> Cow<'_, str> {
     if let Some(rest) = name.strip_prefix(API_PREFIX) {
         Cow::Borrowed(rest)
@@ -96,7 +94,11 @@ pub fn description(level: Level, line: usize) -> Option<&'static str> {
         let mut text = String::new();
         let read = flate2::read::ZlibDecoder::new(level.tables().descriptions).read_to_string(&mut text);
         debug_assert!(read.is_ok(), "the embedded descriptions unpack");
-        text.lines().map(|l| serde_json::from_str(&format!("\"{l}\"")).unwrap_or_default()).collect()
+
+        // Each line is a JSON string without its quotes. The file is generated, so none is malformed.
+        text.lines()
+            .map(|escaped| serde_json::from_str(&format!("\"{escaped}\"")).unwrap_or_default())
+            .collect()
     });
     lines.get(line).map(String::as_str).filter(|text| !text.is_empty())
 }

@@ -6,42 +6,63 @@ use serde_json::Value;
 use super::text;
 use crate::kinds::Lifecycle;
 
-/// API groups, each with a space-separated list of kinds.
-type KindsByGroup = &'static [(&'static str, &'static str)];
+/// API groups, each with some of its kinds.
+type KindsByGroup = &'static [(&'static str, &'static [&'static str])];
 
 const CREATED_ON_UPDATE: KindsByGroup = &[
-    ("", "Endpoints Event LimitRange Service"),
-    ("coordination.k8s.io", "Lease LeaseCandidate"),
-    ("events.k8s.io", "Event"),
-    ("node.k8s.io", "RuntimeClass"),
-    ("rbac.authorization.k8s.io", "ClusterRole ClusterRoleBinding Role RoleBinding"),
+    ("", &["Endpoints", "Event", "LimitRange", "Service"]),
+    ("coordination.k8s.io", &["Lease", "LeaseCandidate"]),
+    ("events.k8s.io", &["Event"]),
+    ("node.k8s.io", &["RuntimeClass"]),
+    ("rbac.authorization.k8s.io", &["ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding"]),
 ];
 
 /// The kinds whose updates must specify a `resourceVersion`.
 const REQUIRES_RESOURCE_VERSION: KindsByGroup = &[
     (
         "admissionregistration.k8s.io",
-        "MutatingAdmissionPolicy MutatingAdmissionPolicyBinding MutatingWebhookConfiguration \
-         ValidatingAdmissionPolicy ValidatingAdmissionPolicyBinding ValidatingWebhookConfiguration",
+        &[
+            "MutatingAdmissionPolicy",
+            "MutatingAdmissionPolicyBinding",
+            "MutatingWebhookConfiguration",
+            "ValidatingAdmissionPolicy",
+            "ValidatingAdmissionPolicyBinding",
+            "ValidatingWebhookConfiguration",
+        ],
     ),
-    ("apiextensions.k8s.io", "CustomResourceDefinition"),
-    ("apiregistration.k8s.io", "APIService"),
-    ("certificates.k8s.io", "ClusterTrustBundle PodCertificateRequest"),
-    ("coordination.k8s.io", "Lease LeaseCandidate"),
-    ("internal.apiserver.k8s.io", "StorageVersion"),
-    ("node.k8s.io", "RuntimeClass"),
-    ("policy", "PodDisruptionBudget"),
-    ("storage.k8s.io", "CSIDriver CSINode CSIStorageCapacity VolumeAttachment"),
-    ("storagemigration.k8s.io", "StorageVersionMigration"),
+    ("apiextensions.k8s.io", &["CustomResourceDefinition"]),
+    ("apiregistration.k8s.io", &["APIService"]),
+    ("certificates.k8s.io", &["ClusterTrustBundle", "PodCertificateRequest"]),
+    ("coordination.k8s.io", &["Lease", "LeaseCandidate"]),
+    ("internal.apiserver.k8s.io", &["StorageVersion"]),
+    ("node.k8s.io", &["RuntimeClass"]),
+    ("policy", &["PodDisruptionBudget"]),
+    ("storage.k8s.io", &["CSIDriver", "CSINode", "CSIStorageCapacity", "VolumeAttachment"]),
+    ("storagemigration.k8s.io", &["StorageVersionMigration"]),
 ];
 
 const RETURNS_DELETED_OBJECT: KindsByGroup = &[
     (
         "",
-        "Namespace PersistentVolume PersistentVolumeClaim Pod PodTemplate ResourceQuota Service ServiceAccount",
+        &[
+            "Namespace",
+            "PersistentVolume",
+            "PersistentVolumeClaim",
+            "Pod",
+            "PodTemplate",
+            "ResourceQuota",
+            "Service",
+            "ServiceAccount",
+        ],
     ),
-    ("resource.k8s.io", "DeviceClass DeviceTaintRule ResourceClaim ResourceClaimTemplate ResourceSlice"),
-    ("storage.k8s.io", "CSIDriver CSINode StorageClass VolumeAttachment VolumeAttributesClass"),
+    (
+        "resource.k8s.io",
+        &["DeviceClass", "DeviceTaintRule", "ResourceClaim", "ResourceClaimTemplate", "ResourceSlice"],
+    ),
+    (
+        "storage.k8s.io",
+        &["CSIDriver", "CSINode", "StorageClass", "VolumeAttachment", "VolumeAttributesClass"],
+    ),
 ];
 
 pub(super) fn lifecycle(group: &str, kind: &str) -> Lifecycle {
@@ -72,7 +93,7 @@ pub(super) fn lifecycle(group: &str, kind: &str) -> Lifecycle {
 }
 
 fn contains(table: KindsByGroup, group: &str, kind: &str) -> bool {
-    table.iter().any(|(listed, kinds)| *listed == group && kinds.split_whitespace().any(|name| name == kind))
+    table.iter().any(|(listed, kinds)| *listed == group && kinds.contains(&kind))
 }
 
 /// Returns a pod's default deletion grace period in seconds; `None` if the pod is unscheduled or has finished.

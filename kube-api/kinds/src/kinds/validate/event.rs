@@ -67,6 +67,8 @@ fn validate_namespace(errors: &mut ErrorList, event: &Value, path: &FieldPath<'_
         return;
     }
 
+    // An `eventTime` marks an Event from the newer API, which need not be in its object's namespace. A
+    // cluster-scoped object has no namespace, so its Events go to `default`, or with that API to `kube-system`.
     let is_cluster_scoped = object_namespace.is_empty();
     let is_valid = if is_cluster_scoped {
         event_namespace == "default" || (event_namespace == "kube-system" && has_event_time(event))
@@ -97,5 +99,6 @@ fn validate_event_type(errors: &mut ErrorList, event: &Value, path: &FieldPath<'
 }
 
 fn validate_unset(errors: &mut ErrorList, value: &Value, path: &FieldPath<'_>) {
+    // This runs only for a value that is present. `deprecatedSource` is a struct, so `{}` still counts as unset.
     errors.ensure(path, "", value.as_object().is_some_and(Map::is_empty), "needs to be unset");
 }

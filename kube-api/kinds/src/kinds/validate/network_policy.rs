@@ -13,9 +13,13 @@ pub(super) const NETWORK_POLICY: &[FieldRule] = &[
     ("spec.ingress[].from[]", With(validate_peer)),
     ("spec.egress[].ports[]", With(validate_port)),
     ("spec.egress[].to[]", With(validate_peer)),
-    ("spec.policyTypes", Satisfies(|types| types[2].is_null(), "may not specify more than two policyTypes")),
+    ("spec.policyTypes", Satisfies(has_at_most_two_items, "may not specify more than two policyTypes")),
     ("spec.policyTypes[]", Supported(&["Ingress", "Egress"])),
 ];
+
+fn has_at_most_two_items(list: &Value) -> bool {
+    list.as_array().is_none_or(|items| items.len() <= 2)
+}
 
 /// Validates a port, or a range from a numeric `port` to `endPort`.
 fn validate_port(errors: &mut ErrorList, port: &Value, path: &FieldPath<'_>) {

@@ -44,6 +44,9 @@ pub(super) const PROJECTION: &[FieldRule] = &[
 /// The fields of a `podCertificate` projection that hold a file path.
 pub(super) const FILE_PATH_FIELDS: [&str; 3] = ["credentialBundlePath", "keyPath", "certificateChainPath"];
 const HOUR: i64 = 3600;
+/// The upper limit of `maxExpirationSeconds`, and the lower one that applies to `kubernetes.io` signers.
+const MAX_EXPIRATION_SECONDS: i64 = 91 * 24 * HOUR;
+const MAX_BUILTIN_EXPIRATION_SECONDS: i64 = 24 * HOUR;
 const MAX_STUB_BYTES: usize = 10 * 1024;
 
 fn validate_has_file_path(errors: &mut ErrorList, source: &Value, path: &FieldPath<'_>) {
@@ -55,7 +58,10 @@ fn validate_has_file_path(errors: &mut ErrorList, source: &Value, path: &FieldPa
 
 fn validate_user_annotations(errors: &mut ErrorList, given: &Value, path: &FieldPath<'_>) {
     errors.0.extend(metadata::validate_annotations(Some(given), path));
-    for key in given.as_object().into_iter().flat_map(|map| map.keys()).filter(|key| !key.contains('/')) {
+
+    // Unlike other annotations, these need a domain prefix. The check above has validated the keys that have one.
+    let Some(annotations) = given.as_object() else { return };
+    for key in annotations.keys().filter(|key| !key.contains('/')) {
         validate_domain_prefixed_path(errors, &key.as_str().into(), path);
     }
 }
@@ -65,8 +71,9 @@ fn validate_user_annotations(errors: &mut ErrorList, given: &Value, path: &Field
 fn validate_max_expiration(errors: &mut ErrorList, holder: &Value, path: &FieldPath<'_>) {
     let Some(seconds) = number(holder, "maxExpirationSeconds") else { return };
     let domain = text(holder, "signerName").split('/').next().unwrap_or_default();
-    let days = if domain == "kubernetes.io" || domain.ends_with(".kubernetes.io") { 1 } else { 91 };
-    let max_seconds = days * 24 * HOUR;
+    let is_builtin_signer = domain == "kubernetes.io" || domain.ends_with(".kubernetes.io");
+    let max_seconds = if is_builtin_signer { MAX_BUILTIN_EXPIRATION_SECONDS } else { MAX_EXPIRATION_SECONDS };
+
     let detail = format!("must be in the range [{HOUR}, {max_seconds}]");
     errors.ensure(
         &path.child("maxExpirationSeconds"),
