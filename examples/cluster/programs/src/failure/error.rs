@@ -22,10 +22,15 @@ impl Error {
     pub fn new(kind: ErrorKind, cause: impl Into<Failure>) -> Self {
         let error = Self::from(cause.into());
         let keeps_kind = match (kind, error.kind) {
+            // `Other` stands for an unclassified error, so any kind takes precedence over it.
             (_, ErrorKind::Other) => false,
-            (ErrorKind::Other, _) | (_, ErrorKind::StorageFull) => true,
+            (ErrorKind::Other, _) => true,
+            // A full disk has the same remedy, whichever operation it has failed.
+            (_, ErrorKind::StorageFull) => true,
+            // Data that may not be read can still be intact, and must not prompt a restore.
             (ErrorKind::DataLoss, ErrorKind::PermissionDenied) => true,
             (_, own) => {
+                // The kinds differ if an earlier call has already classified the I/O error.
                 let is_plain_io_error = error.cause.is::<io::Error>() && own == ErrorKind::of(&*error.cause);
                 !is_plain_io_error
             }

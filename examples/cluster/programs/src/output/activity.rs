@@ -107,9 +107,15 @@ fn redraw() {
 
 /// Renders a line that does not wrap, because only the last row could be erased. An unknown width is 0.
 fn render(name: &str, detail: &str, elapsed: Duration, columns: usize) -> String {
+    /// The width that is assumed for a terminal that reports none.
+    const DEFAULT_COLUMNS: usize = 80;
+
     let separator = if detail.is_empty() { "" } else { ": " };
     let line = format!("[{} s] {name}{separator}{detail}", elapsed.as_secs());
-    line.chars().filter(|char| !char.is_control()).take(columns.checked_sub(1).unwrap_or(79)).collect()
+
+    // The last column stays free for the cursor.
+    let columns = if columns == 0 { DEFAULT_COLUMNS } else { columns };
+    line.chars().filter(|char| !char.is_control()).take(columns - 1).collect()
 }
 
 #[cfg(test)]

@@ -53,8 +53,8 @@ pub(super) async fn health(flags: &EtcdctlFlags) -> Result<(), Failure> {
 struct HealthCheck {
     url: String,
     took: String,
-    /// The error's message, which is empty if the endpoint is healthy.
-    error: String,
+    /// The error of the read, or `None` if the endpoint is healthy.
+    error: Option<Failure>,
 }
 
 impl HealthCheck {
@@ -65,32 +65,34 @@ impl HealthCheck {
         let response = call_endpoint(flags, &server, "kv/range", &request).await;
         let took = format!("{:?}", start.elapsed());
 
-        let error = match response {
-            Ok(_) => String::new(),
-            Err(error) => error.to_string(),
-        };
-        Self { url: server.url, took, error }
+        Self { url: server.url, took, error: response.err() }
     }
 
     fn is_healthy(&self) -> bool {
-        self.error.is_empty()
+        self.error.is_none()
+    }
+
+    /// Returns the error for a table or for JSON, where a healthy endpoint has an empty one.
+    fn error_text(&self) -> String {
+        self.error.as_ref().map_or_default(ToString::to_string)
     }
 
     fn print_sentence(&self) {
         let Self { url, took, error } = self;
-        if self.is_healthy() {
-            stdio::print_line(format!("{url} is healthy: successfully committed proposal: took = {took}"));
-        } else {
+        if let Some(error) = error {
             stdio::eprint_line(format!("{url} is unhealthy: failed to commit proposal: {error}"));
+        } else {
+            stdio::print_line(format!("{url} is healthy: successfully committed proposal: took = {took}"));
         }
     }
 
     fn to_row(&self) -> Vec<String> {
-        vec![self.url.clone(), self.is_healthy().to_string(), self.took.clone(), self.error.clone()]
+        vec![self.url.clone(), self.is_healthy().to_string(), self.took.clone(), self.error_text()]
     }
 
     fn to_json(&self) -> Value {
-        json!({"endpoint": self.url, "health": self.is_healthy(), "took": self.took, "error": self.error})
+        let error = self.error_text();
+        json!({"endpoint": self.url, "health": self.is_healthy(), "took": self.took, "error": error})
     }
 }
 

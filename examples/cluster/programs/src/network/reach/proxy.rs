@@ -140,25 +140,31 @@ impl ProxyRoute {
 
     async fn connect(self, server: Uri) -> io::Result<Stream> {
         let (host, port) = host_and_port(&server);
-        let proxies = match &self {
-            Self::Direct => return Stream::connect(host, port).await,
+        match &self {
+            Self::Direct => Stream::connect(host, port).await,
             Self::Always(proxy) => {
-                return connect_with_timeout(PROXY_CONNECT_TIMEOUT, proxy.tunnel(host, port)).await;
+                connect_with_timeout(PROXY_CONNECT_TIMEOUT, proxy.tunnel(host, port)).await
             }
-            Self::Fallback(proxies) => proxies,
-        };
-        let direct = match connect_with_timeout(DIRECT_CONNECT_TIMEOUT, Stream::connect(host, port)).await {
-            Ok(stream) => return Ok(stream),
-            Err(error) => error,
-        };
-        let combine_errors = |error: io::Error| io::Error::new(direct.kind(), format!("{direct}; {error}"));
-        match proxy_for(proxies, &server).map_err(combine_errors)? {
-            Some(proxy) => connect_with_timeout(PROXY_CONNECT_TIMEOUT, proxy.tunnel(host, port))
-                .await
-                .map_err(combine_errors),
-            None => Err(direct),
+            Self::Fallback(proxies) => connect_with_fallback(proxies, &server).await,
         }
     }
+}
+
+/// Connects directly, or else through the proxy. If both fail, the error has both causes.
+async fn connect_with_fallback(proxies: &Proxies, server: &Uri) -> io::Result<Stream> {
+    let (host, port) = host_and_port(server);
+    let direct_error = match connect_with_timeout(DIRECT_CONNECT_TIMEOUT, Stream::connect(host, port)).await {
+        Ok(stream) => return Ok(stream),
+        Err(error) => error,
+    };
+
+    // The proxy is looked up for each connection, because the bypassed networks change with the cluster's nodes.
+    let tunneled = match proxy_for(proxies, server) {
+        Ok(Some(proxy)) => connect_with_timeout(PROXY_CONNECT_TIMEOUT, proxy.tunnel(host, port)).await,
+        Ok(None) => return Err(direct_error),
+        Err(error) => Err(error),
+    };
+    tunneled.map_err(|error| io::Error::new(direct_error.kind(), format!("{direct_error}; {error}")))
 }
 
 async fn connect_with_timeout(

@@ -137,6 +137,7 @@ pub fn generated_names(root: &Path, dir: &str) -> Vec<String> {
 
 /// Fails unless the content of `dir` shows that it is dedicated to a cluster, a kubelet or a store.
 pub(crate) fn check_component_dir(dir: &Path) -> Result<(), Failure> {
+    // The layout's directories are at most two levels deep, as `kubelet/pods` is, so no higher ancestor can be the root.
     let is_in_data_dir = dir.ancestors().take(3).any(|root| {
         let relative = dir.trim_prefix(root).to_string_lossy();
         layout::dir_pattern(&relative).is_some() && DataDir::inspect(root).is_ok_and(|root| root.is_ours())

@@ -31,35 +31,50 @@ pub(super) struct MemberIdentity {
     pub(super) members: Vec<MemberInfo>,
 }
 
+/// An invalid value of `--initial-cluster`.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum InitialClusterError {
+    #[error("--initial-cluster: expected NAME=URL")]
+    MalformedMember,
+    #[error("couldn't find local name {0:?} in the initial cluster configuration")]
+    NotListed(String),
+    #[error(
+        "--initial-cluster has {name}={listed} but missing from --initial-advertise-peer-urls={advertised}"
+    )]
+    PeerUrlMismatch { name: String, listed: String, advertised: String },
+}
+
 impl InitialClusterConfig {
     /// Returns the peer URLs of each initial member by name, including this member.
     ///
     /// # Errors
-    /// Returns the flag validation message if this member is not listed, or is listed with URLs other than its own.
-    pub fn named(&self) -> Result<BTreeMap<String, Vec<String>>, String> {
+    /// Fails if an entry is malformed, or if this member is not listed with its own URLs.
+    pub(crate) fn named(&self) -> Result<BTreeMap<String, Vec<String>>, InitialClusterError> {
         let mut members: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for member in &self.members {
-            let (name, url) = member.split_once('=').ok_or("--initial-cluster: expected NAME=URL")?;
+            let (name, url) = member.split_once('=').ok_or(InitialClusterError::MalformedMember)?;
             members.entry(name.to_owned()).or_default().push(url.to_owned());
         }
         if members.is_empty() {
             members.insert(self.name.clone(), self.peer_urls.clone());
         }
-        let this_member = members.get(&self.name).ok_or_else(|| {
-            format!("couldn't find local name {:?} in the initial cluster configuration", self.name)
-        })?;
-        let own_set: BTreeSet<&String> = this_member.iter().collect();
-        if own_set != self.peer_urls.iter().collect() {
-            return Err(format!(
-                "--initial-cluster has {}={} but missing from --initial-advertise-peer-urls={}",
-                self.name,
-                this_member.join(","),
-                self.peer_urls.join(",")
-            ));
+
+        let Some(listed_urls) = members.get(&self.name) else {
+            return Err(InitialClusterError::NotListed(self.name.clone()));
+        };
+        let listed: BTreeSet<&String> = listed_urls.iter().collect();
+        let advertised: BTreeSet<&String> = self.peer_urls.iter().collect();
+        if listed != advertised {
+            return Err(InitialClusterError::PeerUrlMismatch {
+                name: self.name.clone(),
+                listed: listed_urls.join(","),
+                advertised: self.peer_urls.join(","),
+            });
         }
         Ok(members)
     }
 
+    /// Returns the identity stored in `engine`, or else obtains one by joining or bootstrapping the cluster.
     pub(super) async fn identity(
         &self,
         engine: &dyn Engine,
@@ -68,6 +83,7 @@ impl InitialClusterConfig {
         if let Some((cluster, id)) = RaftStore::identity(engine)? {
             return Ok(MemberIdentity { cluster, id, start: BootstrapMode::Join, members: Vec::new() });
         }
+
         let others = self.named()?.into_iter().filter(|(name, _)| *name != self.name);
         let others: Vec<String> = others.flat_map(|(_, urls)| urls).collect();
         if self.exists && others.is_empty() {

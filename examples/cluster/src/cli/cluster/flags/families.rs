@@ -5,8 +5,17 @@ use std::str::FromStr;
 /// One value, or one for each IP family with the primary first. The alias keeps clap from repeating the flag.
 pub(crate) type PerFamily<T> = Vec<T>;
 
-/// Parses `A`, or `A,B` with values of different IP families. The error is the message that clap shows.
-pub(crate) fn parse<T: FromStr<Err: ToString>>(text: &str) -> Result<PerFamily<T>, String> {
+/// An invalid value of a dual-stack flag. `E` is the error of parsing one address or CIDR.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PerFamilyError<E> {
+    #[error("expected one value, or one for IPv4 and one for IPv6")]
+    NotOnePerFamily,
+    #[error(transparent)]
+    InvalidValue(E),
+}
+
+/// Parses `A`, or `A,B` with values of different IP families.
+pub(crate) fn parse<T: FromStr>(text: &str) -> Result<PerFamily<T>, PerFamilyError<T::Err>> {
     let values: Vec<&str> = text.split(',').collect();
     let is_one_per_family = match values[..] {
         [_] => true,
@@ -14,10 +23,10 @@ pub(crate) fn parse<T: FromStr<Err: ToString>>(text: &str) -> Result<PerFamily<T
         _ => false,
     };
     if !is_one_per_family {
-        return Err("expected one value, or one for IPv4 and one for IPv6".to_owned());
+        return Err(PerFamilyError::NotOnePerFamily);
     }
 
-    values.iter().map(|value| value.parse::<T>().map_err(|error| error.to_string())).collect()
+    values.iter().map(|value| value.parse::<T>().map_err(PerFamilyError::InvalidValue)).collect()
 }
 
 fn is_ipv6(address_or_cidr: &str) -> bool {

@@ -9,8 +9,9 @@ use super::value::{FlagValueKind, parse_bool};
 struct TlsFlag {
     /// The key in the config file's `client-transport-security` or `peer-transport-security` section.
     key: &'static str,
-    /// The client and peer flag names. A name is empty if that variant does not exist.
-    names: [&'static str; 2],
+    /// The name of the client variant, or `None` if etcd has the flag only for peers.
+    client_name: Option<&'static str>,
+    peer_name: &'static str,
     kind: FlagValueKind,
     help: &'static str,
     set: FlagSetter<TlsFlags>,
@@ -20,70 +21,80 @@ struct TlsFlag {
 const TLS: &[TlsFlag] = &[
     TlsFlag {
         key: "cert-file",
-        names: ["cert-file", "peer-cert-file"],
+        client_name: Some("cert-file"),
+        peer_name: "peer-cert-file",
         kind: FlagValueKind::Text,
         help: "The TLS certificate, PEM; reloaded when it changes.",
         set: set!(certificate = file),
     },
     TlsFlag {
         key: "key-file",
-        names: ["key-file", "peer-key-file"],
+        client_name: Some("key-file"),
+        peer_name: "peer-key-file",
         kind: FlagValueKind::Text,
         help: "The certificate's private key, PEM.",
         set: set!(key = file),
     },
     TlsFlag {
         key: "client-cert-file",
-        names: ["client-cert-file", "peer-client-cert-file"],
+        client_name: Some("client-cert-file"),
+        peer_name: "peer-client-cert-file",
         kind: FlagValueKind::Text,
         help: "The client certificate for connections to peers, if it differs from the serving certificate.",
         set: set!(client_certificate = file),
     },
     TlsFlag {
         key: "client-key-file",
-        names: ["client-key-file", "peer-client-key-file"],
+        client_name: Some("client-key-file"),
+        peer_name: "peer-client-key-file",
         kind: FlagValueKind::Text,
         help: "The certificate's private key, PEM.",
         set: set!(client_key = file),
     },
     TlsFlag {
         key: "trusted-ca-file",
-        names: ["trusted-ca-file", "peer-trusted-ca-file"],
+        client_name: Some("trusted-ca-file"),
+        peer_name: "peer-trusted-ca-file",
         kind: FlagValueKind::Text,
         help: "The trusted CA, PEM; as in etcd, setting it requires a client certificate signed by it.",
         set: set!(trusted_ca = file),
     },
     TlsFlag {
         key: "client-cert-auth",
-        names: ["client-cert-auth", "peer-client-cert-auth"],
+        client_name: Some("client-cert-auth"),
+        peer_name: "peer-client-cert-auth",
         kind: FlagValueKind::Bool,
         help: "Require a client certificate, and use its common name as the username.",
         set: set!(client_cert_auth = parse_bool),
     },
     TlsFlag {
         key: "crl-file",
-        names: ["client-crl-file", "peer-crl-file"],
+        client_name: Some("client-crl-file"),
+        peer_name: "peer-crl-file",
         kind: FlagValueKind::Text,
         help: "The certificate revocation list, PEM.",
         set: set!(crl = file),
     },
     TlsFlag {
         key: "allowed-cn",
-        names: ["", "peer-cert-allowed-cn"],
+        client_name: None,
+        peer_name: "peer-cert-allowed-cn",
         kind: FlagValueKind::Text,
         help: "Accept only certificates with one of these common names.",
         set: set!(allowed_names = string_list),
     },
     TlsFlag {
         key: "allowed-hostname",
-        names: ["client-cert-allowed-hostname", "peer-cert-allowed-hostname"],
+        client_name: Some("client-cert-allowed-hostname"),
+        peer_name: "peer-cert-allowed-hostname",
         kind: FlagValueKind::Text,
         help: "Accept only certificates that are valid for one of these hosts.",
         set: set!(allowed_hosts = string_list),
     },
     TlsFlag {
         key: "auto-tls",
-        names: ["auto-tls", "peer-auto-tls"],
+        client_name: Some("auto-tls"),
+        peer_name: "peer-auto-tls",
         kind: FlagValueKind::Bool,
         help: "Generate a self-signed certificate if none is given; it encrypts traffic but authenticates nobody.",
         set: set!(auto_tls = parse_bool),
@@ -93,14 +104,10 @@ const TLS: &[TlsFlag] = &[
 impl TlsFlag {
     /// Returns the client or peer variant of this flag, if etcd has it.
     fn for_side(&self, side: TlsSide) -> Option<FlagDefinition> {
-        let [client_name, peer_name] = self.names;
         let name = match side {
-            TlsSide::Clients => client_name,
-            TlsSide::Peers => peer_name,
+            TlsSide::Clients => self.client_name?,
+            TlsSide::Peers => self.peer_name,
         };
-        if name.is_empty() {
-            return None;
-        }
 
         let action = FlagAction::SetTls(side, self.set);
         Some(FlagDefinition { name, kind: self.kind, help: self.help, action })

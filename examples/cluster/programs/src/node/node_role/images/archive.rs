@@ -73,6 +73,7 @@ fn copy_stream(source: impl Read, mut output: &File) -> io::Result<()> {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "not an image archive"));
     }
 
+    // A file system without a fixed size, such as ramfs, reports no blocks at all, although it is not full.
     let disk = rustix::fs::fstatvfs(output)?;
     let limit = if disk.f_blocks == 0 { u64::MAX } else { disk.f_bavail.saturating_mul(disk.f_frsize) / 2 };
     match io::copy(&mut bounded::Reader::new(source, limit), &mut output) {
