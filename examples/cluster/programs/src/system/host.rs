@@ -41,6 +41,7 @@ pub(crate) fn unpin_node_ip() {
 
 /// Detects the node IP. Sends no packets.
 pub fn find_node_ip() -> IpAddr {
+    // The destination is reserved for documentation (RFC 5737), so normally only the default route matches it.
     if let Ok(address) = route_source("0.0.0.0:0", "198.51.100.1:9")
         && address != LoopbackFallbacks::ADDRESS
         && !address.is_unspecified()

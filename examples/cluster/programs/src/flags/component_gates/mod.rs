@@ -37,10 +37,7 @@ impl Component {
 
     /// Returns the effect of disabling a gate in this component, if the table lists it.
     fn effect(self, gate: &str) -> Option<Effect> {
-        GATES
-            .iter()
-            .find(|(name, components, _)| *name == gate && components.contains(&self))
-            .map(|(_, _, effect)| *effect)
+        GATES.iter().find(|row| row.name == gate && row.components.contains(&self)).map(|row| row.effect)
     }
 
     /// Parses `Name=bool` settings, and returns those that the component honors. Each of the others gets a warning.
@@ -91,8 +88,7 @@ fn is_api_server_gate(gate: &str) -> bool {
 /// Checks that at least one component honors a `Name=bool` setting.
 pub fn check_feature_gate(setting: &str) -> Result<(), Failure> {
     for (gate, is_on) in stock_flags::parse_gates(&[setting.replace(' ', "")])? {
-        let effects: Vec<_> =
-            GATES.iter().filter(|(name, _, _)| *name == gate).map(|(_, _, effect)| *effect).collect();
+        let effects: Vec<_> = GATES.iter().filter(|row| row.name == gate).map(|row| row.effect).collect();
         let is_honored = effects.iter().any(|effect| match effect {
             Effect::Honored | Effect::Overrides(_) => true,
             Effect::StaysOn(_) => is_on,
@@ -197,8 +193,8 @@ mod tests {
 
     #[test]
     fn disabled_kubelet_feature_gates_override_the_configuration() {
-        let overriding = GATES.iter().filter(|row| matches!(row.2, Effect::Overrides(_)));
-        let gates = Map::from_iter(overriding.map(|row| (row.0.to_owned(), json!(false))));
+        let overriding = GATES.iter().filter(|row| matches!(row.effect, Effect::Overrides(_)));
+        let gates = Map::from_iter(overriding.map(|row| (row.name.to_owned(), json!(false))));
         let mut document = json!({"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration",
             "featureGates": gates, "shutdownGracePeriod": "30s"});
         apply_to_kubelet(&mut document).unwrap();
