@@ -152,8 +152,12 @@ impl TenantMemory {
         let limit = self.pool.limit;
         let mut usage = self.pool.usage.lock();
         let held = usage.by_tenant.get(&self.tenant).copied().unwrap_or(0);
+
+        // `bytes` is left out of the comparisons, so that a request larger than a share can still run. A tenant
+        // within its minimum is served even from a full pool, so that the others cannot lock it out.
         let has_room = usage.total < limit && held < limit / MAX_SHARE_DIVISOR;
-        if !has_room && held > limit / MIN_SHARE_DIVISOR {
+        let is_within_minimum = held <= limit / MIN_SHARE_DIVISOR;
+        if !has_room && !is_within_minimum {
             return None;
         }
 

@@ -24,8 +24,8 @@ pub(crate) struct OutboundTarget {
     pub(super) host: String,
     pub(super) port: u16,
     pub(super) path: String,
-    /// The name and namespace of the Service, if the target is one.
-    service: Option<(String, String)>,
+    /// The Service, if the target is one.
+    service: Option<ServiceReference>,
     /// The TLS configuration, or `None` for plain HTTP.
     pub(super) tls: Option<Arc<ClientConfig>>,
     /// The `Authorization` header to send, if any.
@@ -34,6 +34,12 @@ pub(crate) struct OutboundTarget {
     is_untrusted_host: bool,
     /// The network whose egress proxy is used, or `None` to bypass the egress selector.
     pub(super) egress: Option<EgressType>,
+}
+
+#[derive(Debug, Clone)]
+struct ServiceReference {
+    namespace: String,
+    name: String,
 }
 
 impl OutboundTarget {
@@ -65,7 +71,7 @@ impl OutboundTarget {
             host,
             port,
             path,
-            service: Some((name.to_owned(), namespace.to_owned())),
+            service: Some(ServiceReference { namespace: namespace.to_owned(), name: name.to_owned() }),
             tls: Some(tls),
             authorization: None,
             is_untrusted_host: false,
@@ -182,8 +188,8 @@ impl OutboundTarget {
 
     /// Returns the host and port to dial, resolving the Service if the target is one.
     pub(super) async fn dial_address(&self, lookup: &dyn Lookup) -> Result<(String, u16), ServiceError> {
-        let Some((name, namespace)) = &self.service else { return Ok((self.host.clone(), self.port)) };
-        super::resolve_service(lookup, namespace, name, self.port).await
+        let Some(service) = &self.service else { return Ok((self.host.clone(), self.port)) };
+        super::resolve_service(lookup, &service.namespace, &service.name, self.port).await
     }
 }
 

@@ -37,12 +37,16 @@ impl FrontProxies {
     pub fn new(ca_pem: &str, client_ca_pem: &str) -> Result<Self, TlsError> {
         let proxies = certificates(ca_pem, "the authority of front proxies")?;
         let clients = certificates(client_ca_pem, "the client CA")?;
-        let keys: Vec<Vec<u8>> =
+
+        let client_keys: Vec<Vec<u8>> =
             clients.iter().filter_map(|certificate| public_key_der(certificate)).collect();
-        if proxies.iter().any(|certificate| public_key_der(certificate).is_none_or(|key| keys.contains(&key)))
-        {
-            return Err(TlsError::SharedAuthority);
+        for certificate in &proxies {
+            // A CA whose key is unreadable cannot be shown to differ from the client CAs, so it is rejected too.
+            if public_key_der(certificate).is_none_or(|key| client_keys.contains(&key)) {
+                return Err(TlsError::SharedAuthority);
+            }
         }
+
         let verifier = verifier(proxies)?;
         let bundles = CaBundles { ca_pem: ca_pem.into(), client_ca_pem: client_ca_pem.into(), verifier };
         Ok(Self(Arc::new(RwLock::new(bundles))))

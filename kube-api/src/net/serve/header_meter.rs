@@ -25,16 +25,21 @@ pub(super) struct HeaderMeter<S> {
     http2: Http2HeaderBlocks,
 }
 
+/// Estimates the size of HTTP/1 request heads without parsing them: whatever arrives while no request is in flight
+/// belongs to the next one.
 #[derive(Default)]
 struct Http1Heads {
     /// The connection's state, which is dropped after an upgrade.
     connection: Weak<ConnectionState>,
     /// The number of the request whose head is being read.
     request: usize,
+    /// The bytes read so far for that request.
     bytes: usize,
+    /// The size of the connection's largest head.
     largest: usize,
 }
 
+/// Measures HTTP/2 header blocks by the lengths of their `HEADERS` and `CONTINUATION` frames.
 struct Http2HeaderBlocks {
     frames: Http2FrameCursor,
     newest_stream: StreamId,
@@ -94,6 +99,8 @@ impl Http2HeaderBlocks {
         self.frames.advance(bytes, |frame| {
             match frame.kind {
                 HEADERS => {
+                    // New streams have increasing IDs (RFC 9113, section 5.1.1), so a block with an older ID is
+                    // a trailer. The bytes of an ID are big-endian, and so compare as the number does.
                     self.is_trailer = frame.stream <= self.newest_stream;
                     self.newest_stream = self.newest_stream.max(frame.stream);
                     self.bytes = frame.length;

@@ -89,7 +89,13 @@ fn is_terminating(old: Option<&Value>) -> bool {
 /// Removes duplicate messages, since two containers may violate the same limit.
 fn dedup_messages(reasons: impl Iterator<Item = String>) -> Vec<String> {
     let mut seen = BTreeSet::new();
-    reasons.filter(|reason| seen.insert(reason.clone())).collect()
+    let mut unique = Vec::new();
+    for reason in reasons {
+        if seen.insert(reason.clone()) {
+            unique.push(reason);
+        }
+    }
+    unique
 }
 
 /// The container list fields of a pod, each with the wording used for it in the `kubernetes.io/limit-ranger`
@@ -224,11 +230,7 @@ impl<'a> LimitConstraints<'a> {
 
     /// Returns a message for each constraint that a container or pod violates.
     fn check(&self, requests: &Amounts, limits: &Amounts) -> Vec<String> {
-        let min = self.min.iter().filter_map(|(name, bound)| {
-            self.check_request_bound("minimum", name, bound, requests.get(name), limits.get(name), |given| {
-                given < bound
-            })
-        });
+        let min = self.min.iter().filter_map(|(name, bound)| self.check_min(name, bound, requests, limits));
         let max = self.max.iter().filter_map(|(name, bound)| self.check_max(name, bound, requests, limits));
         let ratio = self.ratio.iter().filter_map(|(name, bound)| {
             self.check_ratio(name, bound, requests.get(name).copied(), limits.get(name).copied())
@@ -238,32 +240,37 @@ impl<'a> LimitConstraints<'a> {
 
     /// Checks a PVC, which has requests but no limits.
     fn check_claim(&self, requests: &Amounts) -> Vec<String> {
-        let min = self.min.iter().filter_map(|(name, bound)| {
-            self.check_request_bound("minimum", name, bound, requests.get(name), None, |given| given < bound)
-        });
-        let max = self.max.iter().filter_map(|(name, bound)| {
-            self.check_request_bound("maximum", name, bound, requests.get(name), None, |given| given > bound)
-        });
+        let no_limits = Amounts::default();
+        let min =
+            self.min.iter().filter_map(|(name, bound)| self.check_min(name, bound, requests, &no_limits));
+        let max = self.max.iter().filter_map(|(name, bound)| self.check_max_request(name, bound, requests));
         min.chain(max).collect()
     }
 
-    /// Checks a LimitRange bound for which a resource request must be set. The limit is optional, but must
-    /// also satisfy the bound.
-    fn check_request_bound(
+    /// Checks a minimum, which requires a request. The limit is optional, but must also satisfy the minimum.
+    fn check_min(
         &self,
-        bound_name: &str,
         name: &str,
         bound: &Quantity,
-        request: Option<&Quantity>,
-        limit: Option<&Quantity>,
-        violates: impl Fn(&Quantity) -> bool,
+        requests: &Amounts,
+        limits: &Amounts,
     ) -> Option<String> {
-        let prefix = format!("{bound_name} {name} usage per {} is {bound}", self.kind);
-        match (request, limit) {
+        let prefix = format!("minimum {name} usage per {} is {bound}", self.kind);
+        match (requests.get(name), limits.get(name)) {
             (None, _) => Some(format!("{prefix}.  No request is specified")),
-            (Some(request), _) if violates(request) => Some(format!("{prefix}, but request is {request}")),
-            (_, Some(limit)) if violates(limit) => Some(format!("{prefix}, but limit is {limit}")),
+            (Some(request), _) if request < bound => Some(format!("{prefix}, but request is {request}")),
+            (_, Some(limit)) if limit < bound => Some(format!("{prefix}, but limit is {limit}")),
             _ => None,
+        }
+    }
+
+    /// Checks a PVC's maximum, which applies to its request.
+    fn check_max_request(&self, name: &str, bound: &Quantity, requests: &Amounts) -> Option<String> {
+        let prefix = format!("maximum {name} usage per {} is {bound}", self.kind);
+        match requests.get(name) {
+            None => Some(format!("{prefix}.  No request is specified")),
+            Some(request) if request > bound => Some(format!("{prefix}, but request is {request}")),
+            Some(_) => None,
         }
     }
 

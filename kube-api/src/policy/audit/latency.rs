@@ -34,16 +34,16 @@ pub(crate) enum Layer {
     Store,
 }
 
-/// The names of the annotations, in the order of the variants of [`Layer`].
-const NAMES: [&str; 7] = [
-    "authentication",
-    "impersonation",
-    "apf-queue-wait",
-    "authorization",
-    "mutating-webhook",
-    "validating-webhook",
-    "etcd",
-];
+#[derive(Debug, Clone, Copy, Default)]
+struct LayerTimes {
+    authentication: Duration,
+    impersonation: Duration,
+    queue_wait: Duration,
+    authorization: Duration,
+    mutating_webhook: Duration,
+    validating_webhook: Duration,
+    store: Duration,
+}
 
 /// The time that one request has spent in each layer.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ pub(crate) struct LatencyTracker {
     started: Instant,
     /// Whether all layers are timed. Otherwise only webhooks are, for the metrics.
     is_audited: bool,
-    layers: Mutex<[Duration; NAMES.len()]>,
+    layers: Mutex<LayerTimes>,
 }
 
 impl LatencyTracker {
@@ -61,14 +61,22 @@ impl LatencyTracker {
 
     pub(crate) fn in_webhooks(&self) -> Duration {
         let layers = self.layers.lock();
-        layers[Layer::MutatingWebhook as usize] + layers[Layer::ValidatingWebhook as usize]
+        layers.mutating_webhook + layers.validating_webhook
     }
 
     /// Adds to the time that the request has spent in a layer.
     pub(crate) fn record(&self, layer: Layer, time: Duration) {
-        let spent = &mut self.layers.lock()[layer as usize];
-        // Validating webhooks are called in parallel.
-        *spent = if layer == Layer::ValidatingWebhook { time.max(*spent) } else { *spent + time };
+        let mut layers = self.layers.lock();
+        match layer {
+            Layer::Authentication => layers.authentication += time,
+            Layer::Impersonation => layers.impersonation += time,
+            Layer::QueueWait => layers.queue_wait += time,
+            Layer::Authorization => layers.authorization += time,
+            Layer::MutatingWebhook => layers.mutating_webhook += time,
+            // Validating webhooks are called in parallel, so only the slowest one counts.
+            Layer::ValidatingWebhook => layers.validating_webhook = layers.validating_webhook.max(time),
+            Layer::Store => layers.store += time,
+        }
     }
 
     /// Returns a guard that records the time until it is dropped, if the request is audited.
@@ -99,14 +107,21 @@ impl LatencyTracker {
         }
 
         let layers = *self.layers.lock();
-        let mut annotations = Vec::new();
-        for (name, time) in NAMES.into_iter().zip(layers) {
-            if !time.is_zero() {
-                annotations.push(annotation(name, time));
-            }
-        }
-        annotations.push(annotation("total", total));
-        annotations
+        let times = [
+            ("authentication", layers.authentication),
+            ("impersonation", layers.impersonation),
+            ("apf-queue-wait", layers.queue_wait),
+            ("authorization", layers.authorization),
+            ("mutating-webhook", layers.mutating_webhook),
+            ("validating-webhook", layers.validating_webhook),
+            ("etcd", layers.store),
+            ("total", total),
+        ];
+        times
+            .into_iter()
+            .filter(|(_, time)| !time.is_zero())
+            .map(|(name, time)| annotation(name, time))
+            .collect()
     }
 }
 

@@ -90,17 +90,21 @@ pub(super) struct PriorityLevels {
     levels: Mutex<Vec<Arc<PriorityLevel>>>,
 }
 
+/// A priority level, and the UID of the object that configures it.
+#[derive(Debug)]
+pub(super) struct ConfiguredLevel {
+    pub(super) level: Arc<PriorityLevel>,
+    pub(super) uid: HeaderValue,
+}
+
 impl PriorityLevels {
     pub(super) fn new(total: u32) -> Self {
         Self { total, levels: Mutex::default() }
     }
 
-    /// Applies the PriorityLevelConfiguration specs, and returns each level with its UID. A deleted priority level
-    /// keeps its seats until its queues have drained.
-    pub(super) fn apply_specs(
-        &self,
-        specs: Vec<PriorityLevelSpec>,
-    ) -> Vec<(Arc<PriorityLevel>, HeaderValue)> {
+    /// Applies the PriorityLevelConfiguration specs. A deleted priority level keeps its seats until its queues have
+    /// drained.
+    pub(super) fn apply_specs(&self, specs: Vec<PriorityLevelSpec>) -> Vec<ConfiguredLevel> {
         let total_shares = specs.iter().map(|spec| u64::from(spec.shares)).sum();
 
         let mut current = self.levels.lock();
@@ -112,9 +116,9 @@ impl PriorityLevels {
                 None => Arc::new(PriorityLevel::new(&spec)),
             };
             level.configure(&spec, nominal_seats(self.total, spec.shares, total_shares), self.total);
-            configured.push((level, spec.uid));
+            configured.push(ConfiguredLevel { level, uid: spec.uid });
         }
-        *current = configured.iter().map(|(level, _)| Arc::clone(level)).collect();
+        *current = configured.iter().map(|entry| Arc::clone(&entry.level)).collect();
         drop(current);
 
         // A new level has no seats until it is allocated some.

@@ -8,7 +8,6 @@
 //! be stored. Upstream avoids that with client rate limits and a serial `deletecollection`. Here bindings and
 //! deletions run at full speed until the kubelets' requests are queued.
 
-use std::ops::RangeInclusive;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -108,17 +107,27 @@ impl NodeRequestPacer {
             spare_lease_seats: parking_lot::Mutex::default(),
             // Under a constant backlog, about 5 lists of pods, 20 other resyncs and 400 other reads still pass per
             // second. Two cores complete the writes of about 10 nodes per second.
-            pod_resyncs: BacklogGate::new(
-                |level| !level.exceeds_nominal_seats(),
-                POD_RESYNC_INTERVAL..=100 * POLL_INTERVAL,
-            ),
-            resyncs: BacklogGate::new(|level| level.backlog() == 0, Duration::ZERO..=20 * POLL_INTERVAL),
-            reads: BacklogGate::new(
-                |level| level.backlog() <= MAX_BACKLOG_FOR_READS,
-                Duration::ZERO..=POLL_INTERVAL,
-            ),
+            pod_resyncs: BacklogGate::new(GatePolicy {
+                has_room: |level| !level.exceeds_nominal_seats(),
+                min_interval: POD_RESYNC_INTERVAL,
+                max_wait: 100 * POLL_INTERVAL,
+            }),
+            resyncs: BacklogGate::new(GatePolicy {
+                has_room: |level| level.backlog() == 0,
+                min_interval: Duration::ZERO,
+                max_wait: 20 * POLL_INTERVAL,
+            }),
+            reads: BacklogGate::new(GatePolicy {
+                has_room: |level| level.backlog() <= MAX_BACKLOG_FOR_READS,
+                min_interval: Duration::ZERO,
+                max_wait: POLL_INTERVAL,
+            }),
             // At least 50 pass per second, which is the rate limit of upstream's scheduler.
-            bulk_writes: BacklogGate::new(|level| level.backlog() == 0, Duration::ZERO..=10 * POLL_INTERVAL),
+            bulk_writes: BacklogGate::new(GatePolicy {
+                has_room: |level| level.backlog() == 0,
+                min_interval: Duration::ZERO,
+                max_wait: 10 * POLL_INTERVAL,
+            }),
             turnstile: Turnstile::new(READS_PER_ROUND),
         }
     }
@@ -175,9 +184,17 @@ struct BacklogGate {
     /// Flows are hashed to lanes, which take turns, so that one node's many requests do not starve the others.
     lanes: Vec<Mutex<()>>,
     head: Mutex<GateHead>,
+    policy: GatePolicy,
+}
+
+/// The conditions under which the head of a [`BacklogGate`] passes.
+#[derive(Debug, Clone, Copy)]
+struct GatePolicy {
     has_room: fn(&PriorityLevel) -> bool,
-    /// The least time between two requests, and the longest time that the head waits for room.
-    interval: RangeInclusive<Duration>,
+    /// The least time between two requests.
+    min_interval: Duration,
+    /// The longest time that the head waits for room.
+    max_wait: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -190,15 +207,14 @@ struct GateHead {
 }
 
 impl BacklogGate {
-    fn new(has_room: fn(&PriorityLevel) -> bool, interval: RangeInclusive<Duration>) -> Self {
+    fn new(policy: GatePolicy) -> Self {
         let lanes = std::iter::repeat_with(Mutex::default).take(LANES).collect();
-        Self { lanes, head: Mutex::default(), has_room, interval }
+        Self { lanes, head: Mutex::default(), policy }
     }
 
     async fn pass(&self, flow: u64, level: &PriorityLevel) {
-        let min_interval = *self.interval.start();
-        let max_wait = *self.interval.end();
-        if min_interval.is_zero() && (self.has_room)(level) {
+        let GatePolicy { has_room, min_interval, max_wait } = self.policy;
+        if min_interval.is_zero() && has_room(level) {
             return;
         }
 
@@ -212,7 +228,7 @@ impl BacklogGate {
         }
 
         let deadline = *head.deadline.get_or_insert_with(|| Instant::now() + max_wait);
-        while !(self.has_room)(level) && Instant::now() < deadline {
+        while !has_room(level) && Instant::now() < deadline {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         *head = GateHead { not_before: Some(Instant::now() + min_interval), deadline: None };

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::defaults::{BootstrapFlowObject, defaults};
-use super::level::{PriorityLevel, PriorityLevelSpec, PriorityLevels};
+use super::level::{ConfiguredLevel, PriorityLevel, PriorityLevelSpec, PriorityLevels};
 use super::metrics::FlowSchemaMetrics;
 use super::reconcile::{PendingFlowWrite, find_stored, pending_writes};
 use super::rule::PolicyRulesWithSubjects;
@@ -92,14 +92,11 @@ impl CompiledFlowConfig {
 
 impl CompiledFlowSchema {
     /// Compiles a FlowSchema. Returns `None` if its priority level does not exist.
-    fn compile(
-        object: &Value,
-        levels: &[(Arc<PriorityLevel>, HeaderValue)],
-    ) -> Result<Option<Self>, serde_json::Error> {
+    fn compile(object: &Value, levels: &[ConfiguredLevel]) -> Result<Option<Self>, serde_json::Error> {
         let level_name = text(object, "/spec/priorityLevelConfiguration/name");
-        let Some((level, level_uid)) = levels.iter().find(|(level, _)| level.name == level_name) else {
-            return Ok(None);
-        };
+        let found = levels.iter().find(|entry| entry.level.name == level_name);
+        let Some(ConfiguredLevel { level, uid: level_uid }) = found else { return Ok(None) };
+
         let spec = FlowSchemaSpec::deserialize(&object["spec"])?;
         let name = meta(object, "name").to_owned();
         let distinguisher = match text(object, "/spec/distinguisherMethod/type") {

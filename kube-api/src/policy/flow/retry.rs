@@ -15,7 +15,14 @@ pub(super) struct RetryAfterTracker {
     /// The time at which the `Retry-After` value last increased.
     raised_at: Option<u64>,
     /// Rejection counts per second, oldest first.
-    rejections: VecDeque<(u64, u64)>,
+    rejections: VecDeque<RejectionBucket>,
+}
+
+/// The number of requests that were rejected within one second.
+#[derive(Debug)]
+struct RejectionBucket {
+    second: u64,
+    count: u64,
 }
 
 impl Default for RetryAfterTracker {
@@ -28,10 +35,10 @@ impl RetryAfterTracker {
     /// Records a rejection and returns the `Retry-After` value in seconds.
     pub(super) fn record_rejection(&mut self, now: u64) -> u32 {
         match self.rejections.back_mut() {
-            Some((second, count)) if *second == now => *count += 1,
+            Some(bucket) if bucket.second == now => bucket.count += 1,
             _ => {
                 self.adapt(now);
-                self.rejections.push_back((now, 1));
+                self.rejections.push_back(RejectionBucket { second: now, count: 1 });
             }
         }
         u32::try_from(self.after).unwrap_or(1)
@@ -39,9 +46,9 @@ impl RetryAfterTracker {
 
     /// Doubles the value or lowers it by a second, depending on the rejections within the last `after` seconds.
     fn adapt(&mut self, now: u64) {
-        self.rejections.retain(|(second, _)| second + MAX_RETRY_AFTER_SECS >= now);
-        let recent = self.rejections.iter().filter(|(second, _)| second + self.after >= now);
-        let count: u64 = recent.map(|(_, count)| count).sum();
+        self.rejections.retain(|bucket| bucket.second + MAX_RETRY_AFTER_SECS >= now);
+        let recent = self.rejections.iter().filter(|bucket| bucket.second + self.after >= now);
+        let count: u64 = recent.map(|bucket| bucket.count).sum();
 
         // An increase shows its effect only once the clients have waited that long.
         let may_raise = self.raised_at.is_none_or(|raised| raised + self.after <= now);

@@ -69,9 +69,8 @@ impl NodeTunnels {
             return Err(io::Error::new(io::ErrorKind::NotConnected, message));
         };
 
-        let opened = timeout(OPEN_TIMEOUT, open_stream(sender)).await;
-        let opened = opened.unwrap_or_else(|_| Err("no answer, or too many open streams".into()));
-        opened.map_err(|cause| io::Error::other(format!("the tunnel of node {node}: {cause}")))
+        let opened = timeout(OPEN_TIMEOUT, open_stream(sender)).await.unwrap_or(Err(StreamError::Timeout));
+        opened.map_err(|cause| io::Error::other(TunnelError { node: node.to_owned(), cause }))
     }
 
     async fn wait_for(&self, node: &str) -> Option<SendRequest<String>> {
@@ -81,11 +80,32 @@ impl NodeTunnels {
     }
 }
 
-async fn open_stream(mut sender: SendRequest<String>) -> Result<Box<dyn Connection>, tower::BoxError> {
+/// A node's tunnel exists, but gave no stream. The message is shown to the API client, so it includes the cause.
+#[derive(Debug, thiserror::Error)]
+#[error("the tunnel of node {node}: {cause}")]
+struct TunnelError {
+    node: String,
+    cause: StreamError,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum StreamError {
+    #[error("no answer, or too many open streams")]
+    Timeout,
+    #[error("the kubelet is not listening")]
+    Refused,
+    #[error(transparent)]
+    InvalidRequest(#[from] http::Error),
+    #[error(transparent)]
+    Http(#[from] hyper::Error),
+}
+
+async fn open_stream(mut sender: SendRequest<String>) -> Result<Box<dyn Connection>, StreamError> {
+    // `CONNECT` needs an authority, but the node ignores it and always connects to its kubelet.
     let request = Request::connect("kubelet").body(String::new())?;
     let response = sender.send_request(request).await?;
     if !response.status().is_success() {
-        return Err("the kubelet is not listening".into());
+        return Err(StreamError::Refused);
     }
 
     Ok(Box::new(TokioIo::new(hyper::upgrade::on(response).await?)))
