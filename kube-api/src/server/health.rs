@@ -44,7 +44,31 @@ const LATE_CHECKS: [&str; 3] = [
     "poststarthook/apiservice-openapi-controller",
     "poststarthook/apiservice-openapiv3-controller",
 ];
-const ENDPOINTS: [&str; 3] = ["healthz", "livez", "readyz"];
+
+/// A health endpoint. Each has its own set of checks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum HealthEndpoint {
+    Healthz,
+    Livez,
+    Readyz,
+}
+
+impl HealthEndpoint {
+    const ALL: [Self; 3] = [Self::Healthz, Self::Livez, Self::Readyz];
+
+    /// Returns the endpoint whose path is `/NAME`.
+    pub(super) fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|endpoint| endpoint.name() == name)
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Healthz => "healthz",
+            Self::Livez => "livez",
+            Self::Readyz => "readyz",
+        }
+    }
+}
 
 /// The result of one health check.
 struct HealthCheck {
@@ -76,7 +100,7 @@ impl ApiServerState {
     pub(super) async fn health(
         &self,
         call: &ApiRequest,
-        endpoint: &str,
+        endpoint: HealthEndpoint,
         check_path: &[&str],
     ) -> Response<Body> {
         let checks = self.run_health_checks(endpoint).await;
@@ -88,10 +112,11 @@ impl ApiServerState {
         let excluded: Vec<&str> = query.all("exclude").collect();
         let report = report(&checks, &excluded);
 
+        let name = endpoint.name();
         if checks.iter().any(|check| check.failure.is_some() && !check.is_among(&excluded)) {
-            plain(StatusCode::INTERNAL_SERVER_ERROR, format!("{report}{endpoint} check failed\n"))
+            plain(StatusCode::INTERNAL_SERVER_ERROR, format!("{report}{name} check failed\n"))
         } else if query.get("verbose").is_some() {
-            plain(StatusCode::OK, format!("{report}{endpoint} check passed\n"))
+            plain(StatusCode::OK, format!("{report}{name} check passed\n"))
         } else {
             plain(StatusCode::OK, "ok".to_owned())
         }
@@ -101,9 +126,9 @@ impl ApiServerState {
     pub(super) async fn health_metrics(&self) -> Response<Body> {
         let mut encoder = TextEncoder::default();
         encoder.family("kubernetes_healthcheck", MetricType::Gauge, "Whether a check passes.");
-        for endpoint in ENDPOINTS {
+        for endpoint in HealthEndpoint::ALL {
             for check in self.run_health_checks(endpoint).await {
-                let labels = [("name", check.name.as_str()), ("type", endpoint)];
+                let labels = [("name", check.name.as_str()), ("type", endpoint.name())];
                 encoder.sample(&labels, u8::from(check.failure.is_none()));
             }
         }
@@ -116,22 +141,27 @@ impl ApiServerState {
         let is_store_healthy = true;
 
         let mut paths = Vec::new();
-        for endpoint in ENDPOINTS {
+        for endpoint in HealthEndpoint::ALL {
             for check in self.health_checks(endpoint, is_store_healthy) {
-                paths.push(format!("/{endpoint}/{}", check.name));
+                paths.push(format!("/{}/{}", endpoint.name(), check.name));
             }
         }
         paths
     }
 
-    async fn run_health_checks(&self, endpoint: &str) -> Vec<HealthCheck> {
-        let is_store_healthy =
-            self.registry.store.status().await.is_ok_and(|status| status.failure.is_none());
+    async fn run_health_checks(&self, endpoint: HealthEndpoint) -> Vec<HealthCheck> {
+        let is_store_healthy = match self.registry.store.status().await {
+            Ok(status) => status.failure.is_none(),
+            Err(error) => {
+                tracing::debug!(%error, "failed to read the store's status, so its health checks fail");
+                false
+            }
+        };
         self.health_checks(endpoint, is_store_healthy)
     }
 
     /// Returns the checks of an endpoint, under upstream's names.
-    fn health_checks(&self, endpoint: &str, is_store_healthy: bool) -> Vec<HealthCheck> {
+    fn health_checks(&self, endpoint: HealthEndpoint, is_store_healthy: bool) -> Vec<HealthCheck> {
         const STORE_FAILURE: &str = "the store is not well";
         let mut checks = vec![
             HealthCheck::passed("ping"),
@@ -140,7 +170,7 @@ impl ApiServerState {
         ];
 
         // KMS health is left out of `/livez`, because restarting this server cannot fix the KMS.
-        if endpoint != "livez"
+        if endpoint != HealthEndpoint::Livez
             && let Some(store) = &self.registry.encrypted
             && let Some(is_healthy) = store.encryption().health()
         {
@@ -156,7 +186,7 @@ impl ApiServerState {
             checks.push(HealthCheck::failed("background-tasks", "a background task has panicked"));
         }
 
-        if endpoint == "readyz" {
+        if endpoint == HealthEndpoint::Readyz {
             let is_synced = self.registry.catalog().caches().all(|(.., cache)| cache.revision() != 0);
             checks.push(HealthCheck::new("etcd-readiness", is_store_healthy, STORE_FAILURE));
             checks.push(HealthCheck::new(
@@ -170,7 +200,7 @@ impl ApiServerState {
             .extend(POST_START_HOOKS.iter().map(|name| HealthCheck::passed(format!("poststarthook/{name}"))));
         checks.extend(LATE_CHECKS.map(HealthCheck::passed));
 
-        if endpoint == "readyz" {
+        if endpoint == HealthEndpoint::Readyz {
             let is_running = !self.shutdown.has_begun();
             checks.push(HealthCheck::new("shutdown", is_running, "process is shutting down"));
         }

@@ -18,6 +18,7 @@ use kube_shared_telemetry::zpages::ZPage;
 use serde_json::{Value, json};
 
 use super::call::ApiRequest;
+use super::health::HealthEndpoint;
 use super::namespace_usage::largest_namespaces;
 use super::{ApiServerState, respond};
 use crate::catalog::ServedApiCatalog;
@@ -80,7 +81,9 @@ impl ApiServerState {
         let segments: Vec<&str> = path.split('/').filter(|segment| !segment.is_empty()).collect();
 
         // Load balancers check health with various methods.
-        if let [endpoint @ ("healthz" | "livez" | "readyz"), check_path @ ..] = segments.as_slice() {
+        if let [name, check_path @ ..] = segments.as_slice()
+            && let Some(endpoint) = HealthEndpoint::from_name(name)
+        {
             return Ok(self.health(call, endpoint, check_path).await);
         }
 

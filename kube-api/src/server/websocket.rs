@@ -150,6 +150,8 @@ fn upgrade_error(reason: &str) -> Error {
 
 /// Sends JSON events as text messages, and protobuf events as binary messages without their length prefix.
 fn watch_event_message(frame: Bytes) -> Message {
+    // A frame does not say its format, so its first byte decides. JSON starts with a brace, and the big-endian length
+    // of a protobuf event below 16 MiB with a zero.
     match frame.first() {
         Some(b'{') => match Utf8Bytes::try_from(frame.clone()) {
             Ok(text) => Message::Text(text),

@@ -55,16 +55,18 @@ impl<'a> Address<'a> {
             return None;
         }
 
+        // Almost any word is a valid host name, so it takes another sign of an address to be considered.
         let variable_name = variable.unwrap_or_default();
-        let is_declared =
+        let is_marked_as_address =
             !scheme.is_empty() || ADDRESS_SUFFIXES.iter().any(|suffix| variable_name.ends_with(suffix));
-        let is_certain = (is_declared && port.is_some())
-            || variable_name.ends_with("_HOST")
-            || host.ends_with(".svc")
-            || host.ends_with(".cluster.local");
-        if !is_certain && !is_declared && port.is_none() {
+        let is_cluster_name = host.ends_with(".svc") || host.ends_with(".cluster.local");
+        if !is_marked_as_address && !is_cluster_name && port.is_none() {
             return None;
         }
+
+        // A port alone may be an image's tag, and a scheme alone may name a bucket, as in `s3://backups`.
+        let is_certain =
+            is_cluster_name || variable_name.ends_with("_HOST") || (is_marked_as_address && port.is_some());
 
         let source = match variable {
             Some(name) => format!("variable {name}"),

@@ -47,6 +47,14 @@ pub(crate) fn evaluate_constant(expr: &Expr) -> EvalResult<'static> {
 /// The cost of evaluating one AST node, in hundredths of a cost unit. Upstream charges nothing for constants
 /// and logical operators, and 1 for other nodes.
 const NODE_COST: usize = 25;
+/// One unit of the budget, in the hundredths in which the evaluator counts.
+const COST_UNIT: usize = 100;
+/// The cost of allocating one byte, in hundredths of a cost unit.
+const ALLOCATED_BYTE_COST: usize = 10;
+/// The number of bytes that an element of a list or map counts as. Allocating one thus costs one unit.
+pub(crate) const ELEMENT_BYTES: usize = 10;
+/// The number of bytes that an element of a list literal counts as, in addition to the cost of evaluating it.
+const LITERAL_ELEMENT_BYTES: usize = 5;
 /// The longest key that is looked up for free, which is longer than any label's.
 const FREE_KEY_BYTES: usize = 320;
 
@@ -67,17 +75,17 @@ impl<'d, 's> Evaluator<'d, 's> {
 }
 
 impl<'d> Evaluator<'d, '_> {
-    /// Charges the budget for allocating `bytes` bytes; a list element counts as ten bytes. This bounds memory use.
+    /// Charges the budget for allocating `bytes` bytes. This bounds memory use.
     pub(crate) fn charge_alloc(&mut self, bytes: usize) -> Result<(), Failure> {
-        self.charge_read(bytes.saturating_mul(10))
+        self.charge_read(bytes.saturating_mul(ALLOCATED_BYTE_COST))
     }
 
-    /// Charges the budget for reading `bytes` bytes. Reading is cheaper than allocating, because objects that
-    /// upstream accepts would otherwise exceed the cost limit.
+    /// Charges the budget for reading `bytes` bytes, at a hundredth of a cost unit each. Reading is cheaper than
+    /// allocating, because objects that upstream accepts would otherwise exceed the cost limit.
     pub(crate) fn charge_read(&mut self, bytes: usize) -> Result<(), Failure> {
         // The budget is in whole units, so the rest of the last one is kept for the next charge.
-        let units = bytes.saturating_sub(self.credit).div_ceil(100);
-        self.credit = units.saturating_mul(100).saturating_add(self.credit).saturating_sub(bytes);
+        let units = bytes.saturating_sub(self.credit).div_ceil(COST_UNIT);
+        self.credit = units.saturating_mul(COST_UNIT).saturating_add(self.credit).saturating_sub(bytes);
         let cost = u64::try_from(units).unwrap_or(u64::MAX);
         match self.budget.checked_sub(cost) {
             Some(remaining) => {
@@ -216,7 +224,7 @@ impl<'d> Evaluator<'d, '_> {
     }
 
     fn eval_list(&mut self, items: &[Expr]) -> EvalResult<'d> {
-        self.charge_alloc(5 * items.len())?;
+        self.charge_alloc(LITERAL_ELEMENT_BYTES * items.len())?;
         let mut list = Vec::with_capacity(items.len());
         for item in items {
             let value = self.eval(item)?;
@@ -236,8 +244,9 @@ impl<'d> Evaluator<'d, '_> {
             }
             let value = self.eval(expr)?;
             let Some(value) = unwrap_optional_entry(expr, value, "map entry")? else { continue };
+
+            // For duplicate keys, the last value wins, so each key is compared with all earlier ones.
             self.charge_alloc(value_size(&key).saturating_add(1).saturating_mul(map.len()))?;
-            // For duplicate keys, the last value wins.
             map.retain(|(other, _)| !other.equals(&key));
             map.push((key, value));
         }

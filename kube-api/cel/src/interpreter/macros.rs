@@ -3,11 +3,14 @@
 use std::sync::Arc;
 
 use crate::error::Failure;
-use crate::interpreter::evaluate::{EvalResult, Evaluator, no_overload};
+use crate::interpreter::evaluate::{ELEMENT_BYTES, EvalResult, Evaluator, no_overload};
 use crate::interpreter::functions::sort_by_keys;
 use crate::program::ast::{Comprehension, Expr, MacroKind};
 use crate::values::size::value_size;
 use crate::values::value::Value;
+
+/// The cost of one iteration of `all` or `exists`, in hundredths of a cost unit.
+const PREDICATE_COST: usize = 200;
 
 /// The variables of one iteration of a comprehension: an element, or an index or key with its value.
 type IterationVariables<'d> = (Value<'d>, Option<Value<'d>>);
@@ -25,9 +28,14 @@ impl<'d> Evaluator<'d, '_> {
             self.charge_decoding(&range)?;
         }
         let mut iterations = collect_iterations(&range, *has_two_variables)?;
-        let collects =
-            !matches!(kind, MacroKind::All | MacroKind::Exists | MacroKind::ExistsOne | MacroKind::Filter);
-        self.charge_alloc(if collects { 10 * iterations.len() } else { iterations.len() })?;
+
+        // The predicates build no list, and `filter` is charged below for the elements that it keeps.
+        let bytes_per_iteration = match kind {
+            MacroKind::All | MacroKind::Exists | MacroKind::ExistsOne | MacroKind::Filter => 1,
+            _ => ELEMENT_BYTES,
+        };
+        self.charge_alloc(bytes_per_iteration * iterations.len())?;
+
         if let Some(condition) = condition {
             iterations = self.filter_iterations(iterations, condition)?;
         }
@@ -42,7 +50,7 @@ impl<'d> Evaluator<'d, '_> {
             MacroKind::ExistsOne => Ok(Value::Bool(self.filter_iterations(iterations, body)?.len() == 1)),
             MacroKind::Filter => {
                 let matching = self.filter_iterations(iterations, body)?;
-                self.charge_alloc(10 * matching.len())?;
+                self.charge_alloc(ELEMENT_BYTES * matching.len())?;
                 Ok(Value::list(matching.into_iter().map(|(element, _)| element).collect()))
             }
             MacroKind::Map => Ok(Value::list(self.map_iterations(iterations, body)?)),
@@ -73,7 +81,7 @@ impl<'d> Evaluator<'d, '_> {
     /// charges slightly less: expressions that upstream accepts stay within the limit, and those far above
     /// its limit are rejected here too.
     fn eval_predicate(&mut self, iteration: IterationVariables<'d>, body: &Expr) -> EvalResult<'d> {
-        self.charge_read(200)?;
+        self.charge_read(PREDICATE_COST)?;
         self.eval_iteration(iteration, body)
     }
 
@@ -118,7 +126,9 @@ impl<'d> Evaluator<'d, '_> {
             }
 
             for (key, value) in &pairs {
-                self.charge_alloc(value_size(key).saturating_add(10).saturating_mul(entries.len()))?;
+                // Each key is compared with all earlier ones.
+                let comparison_bytes = value_size(key).saturating_add(ELEMENT_BYTES);
+                self.charge_alloc(comparison_bytes.saturating_mul(entries.len()))?;
                 if entries.iter().any(|(other, _)| other.equals(key)) {
                     let key = crate::interpreter::format::format_as_string(key)?;
                     return Err(format!("insert failed: key {key} already exists").into());

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use crate::error::Failure;
-use crate::interpreter::evaluate::{EvalResult, Evaluator, no_overload};
+use crate::interpreter::evaluate::{ELEMENT_BYTES, EvalResult, Evaluator, no_overload};
 use crate::program::ast::BinaryOperator;
 use crate::scalars::timestamp::TimeError;
 use crate::type_system::types::ListType;
@@ -51,7 +51,7 @@ impl<'d> Evaluator<'d, '_> {
             Value::Fields(_) => Ok(self.lookup(container, element)??.is_some()),
             container if container.is_list() || container.is_map() => {
                 let elements = container.elements().unwrap_or_default();
-                self.charge_read(value_size(container).saturating_add(10 * elements.len()))?;
+                self.charge_read(value_size(container).saturating_add(ELEMENT_BYTES * elements.len()))?;
                 Ok(elements.iter().any(|other| other.equals(element)))
             }
             _ => Err(no_overload()),
@@ -84,7 +84,8 @@ impl<'d> Evaluator<'d, '_> {
         self.charge_decoding(b)?;
         let mut all = a.elements().unwrap_or_default();
         let more = b.elements().unwrap_or_default();
-        self.charge_alloc(10 * (all.len() + more.len()))?;
+        self.charge_alloc(ELEMENT_BYTES * (all.len() + more.len()))?;
+
         let list_type = match a {
             Value::Items(list) => list.list_type(),
             _ => &ListType::Atomic,
@@ -93,8 +94,11 @@ impl<'d> Evaluator<'d, '_> {
             all.extend(more);
             return Ok(Value::list(all));
         }
+
         for element in more {
-            self.charge_read(value_size(&element).saturating_add(10).saturating_mul(all.len().max(1)))?;
+            // The search for a matching element is a linear scan.
+            let comparison_bytes = value_size(&element).saturating_add(ELEMENT_BYTES);
+            self.charge_read(comparison_bytes.saturating_mul(all.len().max(1)))?;
             match all.iter_mut().find(|other| is_same_element(list_type, other, &element)) {
                 Some(other) => *other = element,
                 None => all.push(element),

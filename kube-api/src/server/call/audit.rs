@@ -1,16 +1,23 @@
 //! The audit filter: starts the audit event for a request, even an unauthenticated one.
 
-use kube_api_schema::error::Result;
+use http::request::Parts;
+use kube_api_http::user::User;
+use kube_api_schema::error::{Error, Result};
 
-use super::{ApiServerState, IncomingRequest};
+use super::{ApiServerState, RequestRecord, RequestTarget};
 
-pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest<'_>) -> Result<()> {
+/// Starts the request's audit event. `target` is `None` for a malformed URL, which is audited too.
+pub(super) async fn step(
+    server: &ApiServerState,
+    parts: &mut Parts,
+    target: Option<&RequestTarget>,
+    caller: Result<&User, &Error>,
+    record: &mut RequestRecord,
+) -> Result<()> {
     let Some(auditor) = &server.audit else { return Ok(()) };
-    let IncomingRequest { parts, info, user, record, .. } = incoming;
 
-    // A malformed URL is audited too. The flow control filter reports its error afterwards.
-    let info = info.as_ref().ok();
-    record.trail = auditor.begin(&record.audit_id, parts, info, user.as_ref(), &record.latency).await?;
+    let info = target.map(|target| &target.info);
+    record.trail = auditor.begin(&record.audit_id, parts, info, caller, &record.latency).await?;
 
     // The audit event cannot record a compressed body.
     if record.trail.needs_response_body() {

@@ -1,20 +1,22 @@
 //! The authentication filter.
 
+use http::request::Parts;
+use kube_api_http::user::User;
 use kube_api_schema::error::Result;
 
-use super::{ApiServerState, IncomingRequest};
+use super::ApiServerState;
 use crate::net::serve::CertificateInfo;
 
-pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest<'_>) -> Result<()> {
-    if let Some(certificate) = incoming.parts.extensions.get::<CertificateInfo>() {
+/// Returns the user who has sent the request.
+pub(super) async fn step(server: &ApiServerState, parts: &mut Parts) -> Result<User> {
+    if let Some(certificate) = parts.extensions.get::<CertificateInfo>() {
         let remaining_seconds = certificate.not_after - server.registry.config.clock.now().as_second();
         server.metrics.observe_certificate_lifetime(remaining_seconds);
     }
 
-    // A failure is kept for later, so that the audit filter still records the request.
-    incoming.user = server.authenticator.authenticate(&mut incoming.parts, &*server.registry).await;
+    let caller = server.authenticator.authenticate(parts, &*server.registry).await;
 
     // Strip the front proxy's identity headers once they are read, so that no backend trusts them.
-    server.authenticator.headers.strip(&mut incoming.parts.headers);
-    Ok(())
+    server.authenticator.headers.strip(&mut parts.headers);
+    caller
 }

@@ -2,25 +2,18 @@
 
 use kube_api_schema::error::Result;
 
-use super::context::take;
-use super::{ApiServerState, IncomingRequest};
+use super::{ApiServerState, RequestRecord};
 use crate::policy::auth::{Decision, Request};
 
-pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest<'_>) -> Result<()> {
-    // The authorizer's request owns its parts. They are moved there and back, which saves copying them.
-    let request = Request {
-        user: take(&mut incoming.user)?,
-        info: take(&mut incoming.info)?,
-        fields: std::mem::take(&mut incoming.fields),
-    };
-
-    let decision = server.authorizer.authorize(&request).await;
-    incoming.record.trail.record_authorization(&decision);
-    ensure_allowed(&request, &decision)?;
-
-    incoming.user = Ok(request.user);
-    incoming.info = Ok(request.info);
-    Ok(())
+/// Authorizes the request, and records the decision in its audit event.
+pub(super) async fn step(
+    server: &ApiServerState,
+    request: &Request,
+    record: &mut RequestRecord,
+) -> Result<()> {
+    let decision = server.authorizer.authorize(request).await;
+    record.trail.record_authorization(&decision);
+    ensure_allowed(request, &decision)
 }
 
 impl ApiServerState {

@@ -8,8 +8,7 @@ use http::request::Parts;
 use http::{Method, Response, StatusCode};
 use kube_api_http::body::Body;
 use kube_api_http::request::{QueryParams, RequestInfo, Verb};
-use kube_api_http::user::User;
-use kube_api_schema::error::{Error, Result};
+use kube_api_schema::error::Result;
 use kube_api_values::selector::FieldSelector;
 use kube_shared_telemetry::trace::Span;
 use tokio::sync::OwnedSemaphorePermit;
@@ -24,41 +23,25 @@ use crate::server::{ApiServerState, node};
 /// The maximum length of a client-supplied audit ID, in bytes.
 const MAX_AUDIT_ID: usize = 256;
 
-/// A request that has not been routed yet. URL and authentication errors are held back until the audit log
-/// has recorded the request.
+/// The action that a request's method and URL ask for, in the form in which it is authorized.
 #[derive(Debug)]
-pub(super) struct IncomingRequest<'r> {
-    pub(super) parts: Parts,
-    pub(super) info: Result<RequestInfo>,
+pub(super) struct RequestTarget {
+    pub(super) info: RequestInfo,
     /// The field selector of a collection request, which authorizers may take into account.
     pub(super) fields: FieldSelector,
-    pub(super) user: Result<User>,
-    pub(super) permits: ConcurrencyPermits,
-    pub(super) record: &'r mut RequestRecord,
 }
 
-impl<'r> IncomingRequest<'r> {
-    pub(super) fn new(parts: Parts, record: &'r mut RequestRecord) -> Self {
+impl RequestTarget {
+    pub(super) fn parse(parts: &Parts) -> Result<Self> {
         let query = parts.uri.query().unwrap_or_default();
-        let mut info = RequestInfo::parse(&parts.method, parts.uri.path(), query);
+        let mut info = RequestInfo::parse(&parts.method, parts.uri.path(), query)?;
 
-        let mut fields = FieldSelector::default();
-        if let Ok(info) = &mut info {
-            fields = parse_field_selector(info, query);
-            if node::is_node_proxy_upgrade(info, &parts) {
-                info.verb = Verb::Create;
-            }
+        let fields = parse_field_selector(&mut info, query);
+        if node::is_node_proxy_upgrade(&info, parts) {
+            info.verb = Verb::Create;
         }
-
-        let permits = ConcurrencyPermits::default();
-        Self { parts, info, fields, user: Err(Error::Unauthorized), permits, record }
+        Ok(Self { info, fields })
     }
-}
-
-/// Moves the value out of a request's `Result` field, leaving `Unauthorized`. The calling filter puts the
-/// value back unless it rejects the request.
-pub(super) fn take<T>(slot: &mut Result<T>) -> Result<T> {
-    std::mem::replace(slot, Err(Error::Unauthorized))
 }
 
 /// A request's share of the concurrency limits, which is released when this is dropped.

@@ -1,31 +1,36 @@
 //! The impersonation filter.
 
+use http::HeaderMap;
+use kube_api_http::user::User;
 use kube_api_schema::error::Result;
 use kube_api_schema::gates::BehaviorGate::ConstrainedImpersonation;
 
-use super::context::take;
-use super::{ApiServerState, IncomingRequest};
+use super::{ApiServerState, RequestRecord, RequestTarget};
 use crate::policy::audit::Layer;
 use crate::policy::auth::{Request, impersonate};
 
-pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest<'_>) -> Result<()> {
-    let headers = &mut incoming.parts.headers;
+/// Returns the user that the request acts as: the one that `caller` impersonates, or else `caller`.
+pub(super) async fn step(
+    server: &ApiServerState,
+    headers: &mut HeaderMap,
+    target: Option<&RequestTarget>,
+    caller: User,
+    record: &mut RequestRecord,
+) -> Result<User> {
     if !headers.keys().any(|name| name.as_str().starts_with("impersonate-")) {
-        return Ok(());
+        return Ok(caller);
     }
-    let _timer = incoming.record.latency.start_timer(Layer::Impersonation);
-    let caller = take(&mut incoming.user)?;
+    let _timer = record.latency.start_timer(Layer::Impersonation);
 
     // Constrained impersonation allows only particular requests, so it needs to know this one.
-    let request = match &incoming.info {
-        Ok(info) if server.registry.has_gate(ConstrainedImpersonation) => {
-            Some(Request { user: caller.clone(), info: info.clone(), fields: incoming.fields.clone() })
+    let request = match target {
+        Some(target) if server.registry.has_gate(ConstrainedImpersonation) => {
+            Some(Request { user: caller.clone(), info: target.info.clone(), fields: target.fields.clone() })
         }
         _ => None,
     };
 
     let (user, constraint) = Box::pin(impersonate(headers, caller, request, &*server.authorizer)).await?;
-    incoming.record.trail.record_impersonation(&user, constraint);
-    incoming.user = Ok(user);
-    Ok(())
+    record.trail.record_impersonation(&user, constraint);
+    Ok(user)
 }

@@ -1,7 +1,7 @@
 //! The request handler chain. Every request takes these steps:
 //!
 //! 1. [`ApiServerState::run_filters`] runs the filters: [`authenticate`], [`audit`], [`impersonate`], [`queue`] and
-//!    [`authorize`]. Each reads and extends the [`IncomingRequest`], and may reject it.
+//!    [`authorize`]. Each may reject the request, or add to its [`RequestRecord`].
 //! 2. [`route`] proxies the request to another server, or has [`upload`] read its body and [`dispatch`] run its
 //!    handler.
 //! 3. [`finish`] encodes an error, and records the response in the audit log and the metrics.
@@ -36,8 +36,9 @@ use kube_shared_telemetry::trace::Span;
 use super::{ApiServerState, ResponseFuture};
 use crate::policy::admission::{AuditAnnotations, Recorder};
 use crate::policy::audit::{LatencyTracker, Layer};
+use crate::policy::auth;
 use crate::policy::flow::RequestSeats;
-use context::{IncomingRequest, RequestRecord};
+use context::{RequestRecord, RequestTarget};
 use unread::UnreadBody;
 
 pub(super) use context::ConcurrencyPermits;
@@ -95,7 +96,7 @@ impl ApiServerState {
 
             // The record outlives the filters, so that a rejected request is audited too.
             let mut record = RequestRecord::new(&self, &parts, tracker);
-            let result = self.run_filters(IncomingRequest::new(parts, &mut record), body).await;
+            let result = self.run_filters(parts, body, &mut record).await;
             let mut response = self.finish(record, result).await;
 
             if let Some(unread) = unread {
@@ -108,25 +109,52 @@ impl ApiServerState {
     /// Runs the filters in upstream's order, and routes a request that passes them all.
     async fn run_filters(
         self: &Arc<Self>,
-        mut incoming: IncomingRequest<'_>,
+        mut parts: Parts,
         body: RequestBody,
+        record: &mut RequestRecord,
     ) -> Result<Response<Body>> {
-        let timer = incoming.record.latency.start_timer(Layer::Authentication);
-        authenticate::step(self, &mut incoming).await?;
+        // The errors of parsing and of authentication are held back until the audit log has recorded the request.
+        let target = RequestTarget::parse(&parts);
+        let timer = record.latency.start_timer(Layer::Authentication);
+        let caller = authenticate::step(self, &mut parts).await;
         drop(timer);
 
         // Tracing starts after authentication, because only some users may continue a trace of their own.
-        let span = trace::start(self, &mut incoming);
-        let authenticated = pin!(async move {
-            Span::child("audit").instrument(audit::step(self, &mut incoming)).await?;
-            Span::child("impersonation").instrument(impersonate::step(self, &mut incoming)).await?;
-            Span::child("priorityandfairness").instrument(queue::step(self, &mut incoming)).await?;
+        let span = match &caller {
+            Ok(caller) => trace::start(self, &parts, target.as_ref().ok(), caller, record),
+            Err(_) => Span::default(),
+        };
 
-            let timer = incoming.record.latency.start_timer(Layer::Authorization);
-            Span::child("authorization").instrument(authorize::step(self, &mut incoming)).await?;
+        let authenticated = pin!(async move {
+            Span::child("audit")
+                .instrument(audit::step(self, &mut parts, target.as_ref().ok(), caller.as_ref(), record))
+                .await?;
+
+            let caller = caller?;
+            let user = Span::child("impersonation")
+                .instrument(impersonate::step(self, &mut parts.headers, target.as_ref().ok(), caller, record))
+                .await?;
+
+            // Flow control is the first filter that cannot do without a valid URL.
+            let flow_control = Span::child("priorityandfairness");
+            let RequestTarget { info, fields } = target?;
+            record.request_info = Some(info.clone());
+            let request = auth::Request { user, info, fields };
+            let permits = flow_control.instrument(queue::step(self, &parts, &request, record)).await?;
+
+            let timer = record.latency.start_timer(Layer::Authorization);
+            Span::child("authorization").instrument(authorize::step(self, &request, record)).await?;
             drop(timer);
 
-            self.route(incoming, body).await
+            let call = ApiRequest {
+                info: request.info,
+                user: request.user,
+                accept: NegotiatedEncoding::default(),
+                offer: SupportedEncodings::default(),
+                parts,
+                seats: permits.seats.as_ref().map_or_else(Weak::new, Arc::downgrade),
+            };
+            self.route(call, body, permits, record).await
         });
         span.instrument(authenticated).await
     }

@@ -1,20 +1,23 @@
 //! The flow control filter: max-in-flight limits, or API Priority and Fairness (APF).
 
+use http::request::Parts;
 use kube_api_http::request::Verb;
 use kube_api_schema::error::Result;
 use tokio::time::Instant;
 
-use super::{ApiServerState, ConcurrencyPermits, IncomingRequest};
+use super::{ApiServerState, ConcurrencyPermits, RequestRecord};
+use crate::policy::auth::Request;
 use crate::policy::flow::causes_kubelet_writes;
 use crate::server::{InProcessComponent, inflight};
 
-pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest<'_>) -> Result<()> {
-    let IncomingRequest { parts, info, user, record, permits, .. } = incoming;
-
-    // The audit log has the request, so the errors that were held back for it can end the request here.
-    let user = user.as_ref().map_err(Clone::clone)?;
-    let info = info.as_ref().map_err(Clone::clone)?;
-    record.request_info = Some(info.clone());
+/// Waits until the request may run, and returns its permits. An exempt request has none.
+pub(super) async fn step(
+    server: &ApiServerState,
+    parts: &Parts,
+    request: &Request,
+    record: &mut RequestRecord,
+) -> Result<ConcurrencyPermits> {
+    let Request { user, info, .. } = request;
 
     // In-process components take no seat, so that they keep working under overload.
     if parts.extensions.get::<InProcessComponent>().is_some() {
@@ -23,26 +26,25 @@ pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest
         {
             flow.yield_to_kubelets(&info.namespace).await;
         }
-        return Ok(());
+        return Ok(ConcurrencyPermits::default());
     }
 
     let Some(flow) = &server.flow else {
-        permits.permit = server.in_flight.admit(user, info)?;
-        return Ok(());
+        let permit = server.in_flight.admit(user, info)?;
+        return Ok(ConcurrencyPermits { seats: None, permit });
     };
 
     // Long-running requests take no seat either, except for the start of a watch.
     if info.verb != Verb::Watch && inflight::is_long_running(info) {
-        return Ok(());
+        return Ok(ConcurrencyPermits::default());
     }
 
     record.flow_schema = flow.matching_schema(user, info);
-    let Some(schema) = &record.flow_schema else { return Ok(()) };
+    let Some(schema) = &record.flow_schema else { return Ok(ConcurrencyPermits::default()) };
 
     let arrived = Instant::now();
     let query = parts.uri.query().unwrap_or_default();
     let (permit, seats) = flow.acquire(schema, &server.registry, user, info, query).await?;
-    *permits = ConcurrencyPermits { seats, permit };
     record.queue_wait = arrived.elapsed();
-    Ok(())
+    Ok(ConcurrencyPermits { seats, permit })
 }

@@ -1,23 +1,20 @@
 //! Routes a request to a kubelet, an aggregated API server, a peer or the local handlers.
 
 use std::pin::pin;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::StreamExt;
 use http::{HeaderValue, Response};
 use http_body_util::BodyExt;
 use kube_api_http::body::Body;
-use kube_api_http::request::{NegotiatedEncoding, SupportedEncodings, Verb};
+use kube_api_http::request::Verb;
 use kube_api_schema::error::Result;
 use kube_api_schema::gates::BehaviorGate;
 use kube_shared_telemetry::trace::Span;
 
 use super::upload::Upload;
-use super::{
-    ApiRequest, ApiServerState, ConcurrencyPermits, IncomingRequest, RequestBody, RequestRecord, timed_out,
-    trace,
-};
+use super::{ApiRequest, ApiServerState, ConcurrencyPermits, RequestBody, RequestRecord, timed_out, trace};
 use crate::catalog::aggregated::AggregatedApi;
 use crate::extension::peer::{PEER_PROXIED, PeerProxy};
 use crate::net::tenant_memory::Reservation;
@@ -30,19 +27,12 @@ impl ApiServerState {
     /// ordinary request does not carry their state.
     pub(super) async fn route(
         self: &Arc<Self>,
-        incoming: IncomingRequest<'_>,
+        mut call: ApiRequest,
         body: RequestBody,
+        permits: ConcurrencyPermits,
+        record: &mut RequestRecord,
     ) -> Result<Response<Body>> {
-        let IncomingRequest { parts, info, user, record, permits, .. } = incoming;
         record.is_routed = true;
-        let mut call = ApiRequest {
-            info: info?,
-            user: user?,
-            accept: NegotiatedEncoding::default(),
-            offer: SupportedEncodings::default(),
-            parts,
-            seats: permits.seats.as_ref().map_or_else(Weak::new, Arc::downgrade),
-        };
 
         if node::tunnel::is_requested(&call) {
             return self.accept_tunnel(call);

@@ -7,25 +7,31 @@ use http::HeaderName;
 use http::header::{ACCEPT, USER_AGENT};
 use http::request::Parts;
 use kube_api_http::request::{RequestInfo, Verb};
+use kube_api_http::user::User;
 use kube_shared_telemetry::trace::{Caller, Span};
 
-use super::{ApiRequest, ApiServerState, IncomingRequest};
+use super::{ApiRequest, ApiServerState, RequestRecord, RequestTarget};
 
 /// The groups whose trace context is trusted. Anyone else could flood the collector, or add spans to others' traces.
 const TRUSTED_GROUPS: [&str; 2] = ["system:masters", "system:monitoring"];
 
 /// Starts the span of an authenticated request, which lasts until the response has been sent.
-pub(super) fn start(server: &ApiServerState, incoming: &mut IncomingRequest<'_>) -> Span {
+pub(super) fn start(
+    server: &ApiServerState,
+    parts: &Parts,
+    target: Option<&RequestTarget>,
+    user: &User,
+    record: &mut RequestRecord,
+) -> Span {
     if !server.tracer.is_enabled() {
         return Span::default();
     }
-    let IncomingRequest { parts, info, user, record, .. } = incoming;
-    let Ok(user) = user else { return Span::default() };
 
     let is_trusted = TRUSTED_GROUPS.iter().any(|group| user.is_in(group));
     let caller = if is_trusted { Caller::Trusted } else { Caller::Untrusted };
-    let name = fmt::from_fn(|f| match &*info {
-        Ok(info) if info.is_resource => write!(f, "{} {}", parts.method, route_template(info)),
+    let info = target.map(|target| &target.info);
+    let name = fmt::from_fn(|f| match info {
+        Some(info) if info.is_resource => write!(f, "{} {}", parts.method, route_template(info)),
         _ => write!(f, "{}", parts.method),
     });
 

@@ -5,10 +5,14 @@ use std::sync::Arc;
 
 use super::{BuiltinFunction, FunctionCallResult, to_cel_int};
 use crate::error::Failure;
-use crate::interpreter::evaluate::{EvalResult, Evaluator, no_overload};
+use crate::interpreter::evaluate::{ELEMENT_BYTES, EvalResult, Evaluator, no_overload};
 use crate::values::size::value_size;
 use crate::values::value::Value;
 
+/// About the most times that sorting compares one key. Building a longer list would exceed the cost limit.
+const MAX_COMPARISONS_PER_KEY: usize = 20;
+
+/// Calls a function on a list, or on a map, which has only the size and set functions.
 pub(super) fn call<'d>(
     function: BuiltinFunction,
     evaluator: &mut Evaluator<'d, '_>,
@@ -58,7 +62,7 @@ fn call_transform<'d>(
     mut items: Vec<Value<'d>>,
     rest: &[Value<'d>],
 ) -> FunctionCallResult<'d> {
-    evaluator.charge_alloc(10 * items.len())?;
+    evaluator.charge_alloc(ELEMENT_BYTES * items.len())?;
     Ok(Some(match (function, rest) {
         (BuiltinFunction::Slice, [Value::Int(from), Value::Int(to)]) => slice(&items, *from, *to)?,
         (BuiltinFunction::Flatten, []) => flatten(evaluator, &items, 1)?,
@@ -83,7 +87,7 @@ fn call_transform<'d>(
 
 /// Implements `lists.range`: the integers from 0 up to, but excluding, `end`.
 pub(super) fn range<'d>(evaluator: &mut Evaluator<'d, '_>, end: i64) -> EvalResult<'d> {
-    evaluator.charge_alloc(usize::try_from(end).unwrap_or(0).saturating_mul(10))?;
+    evaluator.charge_alloc(usize::try_from(end).unwrap_or(0).saturating_mul(ELEMENT_BYTES))?;
     Ok(Value::list((0..end).map(Value::Int).collect()))
 }
 
@@ -109,7 +113,7 @@ fn flatten<'d>(evaluator: &mut Evaluator<'d, '_>, items: &[Value<'d>], depth: u6
         depth: u64,
         found: &mut Vec<Value<'d>>,
     ) -> Result<(), Failure> {
-        evaluator.charge_alloc(10 * items.len())?;
+        evaluator.charge_alloc(ELEMENT_BYTES * items.len())?;
         for item in items {
             match item {
                 inner if depth > 0 && inner.is_list() => {
@@ -128,7 +132,9 @@ fn flatten<'d>(evaluator: &mut Evaluator<'d, '_>, items: &[Value<'d>], depth: u6
 fn distinct<'d>(evaluator: &mut Evaluator<'d, '_>, items: Vec<Value<'d>>) -> EvalResult<'d> {
     let mut found: Vec<Value<'d>> = Vec::new();
     for item in items {
-        evaluator.charge_read(value_size(&item).saturating_add(10).saturating_mul(found.len()))?;
+        // Each item is compared with all that have been kept so far.
+        let comparison_bytes = value_size(&item).saturating_add(ELEMENT_BYTES);
+        evaluator.charge_read(comparison_bytes.saturating_mul(found.len()))?;
         if !found.iter().any(|other| other.equals(&item)) {
             found.push(item);
         }
@@ -150,10 +156,13 @@ pub(crate) fn sort_by_keys<'d>(
             return Err("list elements must have the same type".to_owned().into());
         }
     }
-    // Sorting compares each key about 20 times at most, because building a longer list would exceed the cost limit.
-    evaluator.charge_alloc(
-        keys.iter().fold(0, |sum: usize, key| sum.saturating_add(20 * (value_size(key) + 1))),
-    )?;
+
+    let mut compared_bytes: usize = 0;
+    for key in &keys {
+        compared_bytes = compared_bytes.saturating_add(MAX_COMPARISONS_PER_KEY * (value_size(key) + 1));
+    }
+    evaluator.charge_alloc(compared_bytes)?;
+
     let mut pairs: Vec<_> = keys.into_iter().zip(items).collect();
     // NaN goes last, because sorting panics unless the order is total.
     pairs.sort_by(|(a, _), (b, _)| a.compare(b).unwrap_or_else(|| is_nan(a).cmp(&is_nan(b))));

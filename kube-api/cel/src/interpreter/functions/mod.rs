@@ -21,22 +21,48 @@ use crate::values::value::Value;
 /// The result of a function call; `Ok(None)` if no overload matches the argument types.
 pub(crate) type FunctionCallResult<'d> = Result<Option<Value<'d>>, Failure>;
 
+/// The way in which a function is charged for the size of its arguments.
+#[derive(Clone, Copy)]
+enum ArgumentCost {
+    /// The function does not read a list's elements, so only a string is charged for.
+    ReadIfText,
+    /// The function scans its arguments, and returns a boolean or an index.
+    Read,
+    /// The function may copy its arguments into its result.
+    Allocate,
+}
+
 impl BuiltinFunction {
-    fn is_read_only(self) -> bool {
-        matches!(self, Self::Matches | Self::MatchesOf | Self::Contains | Self::StartsWith | Self::EndsWith)
-            || matches!(self, Self::IndexOf | Self::LastIndexOf | Self::IsSorted)
-            || matches!(self, Self::SetsContains | Self::SetsEquivalent | Self::SetsIntersects)
+    fn argument_cost(self) -> ArgumentCost {
+        match self {
+            Self::Size | Self::SizeOf | Self::TypeOf | Self::Dyn | Self::First | Self::Last => {
+                ArgumentCost::ReadIfText
+            }
+            Self::Matches
+            | Self::MatchesOf
+            | Self::Contains
+            | Self::StartsWith
+            | Self::EndsWith
+            | Self::IndexOf
+            | Self::LastIndexOf
+            | Self::IsSorted
+            | Self::SetsContains
+            | Self::SetsEquivalent
+            | Self::SetsIntersects => ArgumentCost::Read,
+            _ => ArgumentCost::Allocate,
+        }
     }
 
+    /// Charges for the arguments, and calls the overload that the type of the first one selects.
     pub(crate) fn call<'d>(self, evaluator: &mut Evaluator<'d, '_>, args: &[Value<'d>]) -> EvalResult<'d> {
-        // These functions do not read a list's elements, so they are not charged for its size.
-        let reads_contents =
-            !matches!(self, Self::Size | Self::SizeOf | Self::TypeOf | Self::Dyn | Self::First | Self::Last);
+        let cost = self.argument_cost();
         for arg in args {
-            if reads_contents && !self.is_read_only() {
-                evaluator.charge_alloc(value_size(arg))?;
-            } else if reads_contents || matches!(arg, Value::Text(_)) {
-                evaluator.charge_read(value_size(arg))?;
+            match (cost, arg) {
+                (ArgumentCost::Allocate, _) => evaluator.charge_alloc(value_size(arg))?,
+                (ArgumentCost::Read, _) | (ArgumentCost::ReadIfText, Value::Text(_)) => {
+                    evaluator.charge_read(value_size(arg))?;
+                }
+                (ArgumentCost::ReadIfText, _) => {}
             }
         }
 

@@ -91,11 +91,11 @@ pub(super) fn call_on_semver<'d>(
     version: &SemanticVersion,
     rest: &[Value<'d>],
 ) -> Option<Value<'d>> {
-    let number = |index: usize| Value::Int(i64::try_from(version.numbers[index]).unwrap_or(i64::MAX));
+    let [major, minor, patch] = version.numbers;
     match (function, rest) {
-        (BuiltinFunction::Major, []) => Some(number(0)),
-        (BuiltinFunction::Minor, []) => Some(number(1)),
-        (BuiltinFunction::Patch, []) => Some(number(2)),
+        (BuiltinFunction::Major, []) => Some(saturating_int(major)),
+        (BuiltinFunction::Minor, []) => Some(saturating_int(minor)),
+        (BuiltinFunction::Patch, []) => Some(saturating_int(patch)),
         (BuiltinFunction::CompareTo, [Value::Version(other)]) => {
             Some(Value::Int(ordering_to_int(version.cmp(other))))
         }
@@ -103,6 +103,10 @@ pub(super) fn call_on_semver<'d>(
         (BuiltinFunction::IsLessThan, [Value::Version(other)]) => Some(Value::Bool(version < &**other)),
         _ => None,
     }
+}
+
+fn saturating_int<'d>(number: u64) -> Value<'d> {
+    Value::Int(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
 fn ordering_to_int(order: Ordering) -> i64 {

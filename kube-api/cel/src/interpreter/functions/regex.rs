@@ -6,9 +6,12 @@ use kube_api_values::regexp::Regex;
 
 use super::{BuiltinFunction, FunctionCallResult};
 use crate::error::Failure;
-use crate::interpreter::evaluate::Evaluator;
+use crate::interpreter::evaluate::{ELEMENT_BYTES, Evaluator};
 use crate::program::cost_model;
 use crate::values::value::Value;
+
+/// The number of bytes whose allocation costs one unit of the budget.
+const BYTES_PER_COST_UNIT: usize = 10;
 
 /// Returns the compiled pattern. Charges for matching as upstream does, and for compiling unless the program
 /// holds the pattern precompiled.
@@ -20,15 +23,18 @@ fn compile_and_charge(
     let regex = match pattern {
         Value::Pattern(regex) => Arc::clone(regex),
         Value::Text(pattern) => {
-            evaluator.charge_alloc(10 * pattern.len())?;
+            // The compiled size is known only afterwards, so the pattern's length is charged in advance.
+            evaluator.charge_alloc(BYTES_PER_COST_UNIT * pattern.len())?;
             let regex = Regex::new(pattern).map_err(|error| Failure::Error(error.to_string()))?;
-            evaluator.charge_alloc(10 * regex.size())?;
+            evaluator.charge_alloc(BYTES_PER_COST_UNIT * regex.size())?;
             Arc::new(regex)
         }
         _ => return Ok(None),
     };
-    let steps = cost_model::regex(text.len() as u64, regex.as_str().len() as u64);
-    evaluator.charge_alloc(usize::try_from(steps).unwrap_or(usize::MAX).saturating_mul(10))?;
+
+    let cost = cost_model::regex(text.len() as u64, regex.as_str().len() as u64);
+    evaluator
+        .charge_alloc(usize::try_from(cost).unwrap_or(usize::MAX).saturating_mul(BYTES_PER_COST_UNIT))?;
     Ok(Some(regex))
 }
 
@@ -57,7 +63,7 @@ pub(super) fn call<'d>(
         BuiltinFunction::Find => Value::text(regex.find_all(text, 1).concat()),
         BuiltinFunction::FindAll => {
             let found = regex.find_all(text, limit);
-            evaluator.charge_alloc(10 * found.len())?;
+            evaluator.charge_alloc(ELEMENT_BYTES * found.len())?;
             Value::list(found.into_iter().map(Value::text).collect())
         }
         _ => Value::Bool(regex.is_match(text)),

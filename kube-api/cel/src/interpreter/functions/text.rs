@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{BuiltinFunction, FunctionCallResult, regex, to_cel_int};
 use crate::error::Failure;
-use crate::interpreter::evaluate::Evaluator;
+use crate::interpreter::evaluate::{ELEMENT_BYTES, Evaluator};
 use crate::interpreter::format::{format as formatted, quote};
 use crate::scalars::named_format::NamedFormat;
 use crate::values::value::Value;
@@ -142,7 +142,7 @@ fn split<'d>(
     limit: i64,
 ) -> Result<Value<'d>, Failure> {
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-    evaluator.charge_alloc(text.len() + 10 * text.matches(separator).take(limit).count())?;
+    evaluator.charge_alloc(text.len() + ELEMENT_BYTES * text.matches(separator).take(limit).count())?;
     if !separator.is_empty() {
         return Ok(Value::list(text.splitn(limit, separator).map(Value::text).collect()));
     }
