@@ -7,6 +7,10 @@ use crate::type_system::types::{CelTypeKind as Kind, Type};
 /// The number of nodes that one operation visits. The rest of a type counts as `dyn`, since each `.map(a, {a: a})`
 /// doubles its size.
 const MAX_TYPE_NODES: usize = 256;
+/// The number of nodes that one unification visits, over all its pairs of types and their occurs checks.
+const MAX_UNIFIED_NODES: usize = 4 * MAX_TYPE_NODES;
+/// The number of bytes of a struct's name that count as one more node.
+const NAME_BYTES_PER_NODE: usize = 8;
 
 /// The types that the variables of one expression stand for.
 #[derive(Default)]
@@ -25,7 +29,7 @@ impl TypeVariables {
 
     /// Whether each pair is assignable. Variables are bound only if all are.
     pub(super) fn unify<'t>(&mut self, pairs: impl IntoIterator<Item = (&'t Type, &'t Type)>) -> bool {
-        self.remaining_nodes = 4 * MAX_TYPE_NODES;
+        self.remaining_nodes = MAX_UNIFIED_NODES;
         if pairs.into_iter().all(|(one, other)| self.assign(one, other)) {
             self.undo.clear();
             return true;
@@ -67,7 +71,7 @@ impl TypeVariables {
     /// Returns `false` once the operation has visited too many. A long name counts as several nodes.
     fn count_node(&mut self, ty: &Type) -> bool {
         let name_length = if let Kind::Struct(name) = &ty.kind { name.len() } else { 0 };
-        self.remaining_nodes = self.remaining_nodes.saturating_sub(1 + name_length / 8);
+        self.remaining_nodes = self.remaining_nodes.saturating_sub(1 + name_length / NAME_BYTES_PER_NODE);
         self.remaining_nodes > 0
     }
 
@@ -76,11 +80,14 @@ impl TypeVariables {
         self.bindings.get(index)?.clone()
     }
 
+    /// Returns whether two types fit together, and binds the variables in them so that they do.
     fn assign(&mut self, one: &Type, other: &Type) -> bool {
+        // Beyond the limit a type counts as `dyn`, which fits everything.
         if !self.count_node(one) {
             return true;
         }
 
+        // A variable that is bound decides. If an unbound one cannot be bound, `one` may still be a variable that can.
         if let Kind::Param(index) = other.kind {
             let was_bound = self.binding(other).is_some();
             let fits = self.constrain(index, one);
@@ -111,6 +118,9 @@ impl TypeVariables {
             Some(_) => return false,
             None => ty,
         };
+
+        // Binding a variable to a type that contains it would make an infinite type. An earlier binding is known to fit
+        // by now, so it stays.
         if self.occurs(index, widened) {
             return bound.is_some();
         }
@@ -121,6 +131,7 @@ impl TypeVariables {
         true
     }
 
+    /// The occurs check: whether `ty` contains the variable `index`, directly or through other variables.
     fn occurs(&mut self, index: usize, ty: &Type) -> bool {
         if !self.count_node(ty) {
             return false;
@@ -141,6 +152,7 @@ pub(super) fn is_identical(one: &Type, other: &Type) -> bool {
     has_same_name(one, other) && parameter_pairs(one, other).all(|(a, b)| is_identical(a, b))
 }
 
+/// Whether `general` equals `specific`, or is less specific than it.
 fn covers(general: &Type, specific: &Type) -> bool {
     match (&general.kind, &specific.kind) {
         (Kind::Dyn | Kind::Any | Kind::Param(_), _) | (Kind::Type(_), Kind::Type(_)) => true,

@@ -11,10 +11,12 @@ use crate::type_system::types::{CelTypeKind as Kind, Type};
 use crate::values::value::Value;
 use size::{EntrySizes, Path, Size, Step};
 
+// Upstream's base costs of creating a list, a map and a struct.
 const LIST_COST: u64 = 10;
 const MAP_COST: u64 = 30;
 const STRUCT_COST: u64 = 40;
 
+/// Returns the most that evaluating a type-checked expression can cost.
 pub(crate) fn estimate(typed: &TypedExpr<'_>, environment: &Environment) -> u64 {
     let root = environment.variables.iter().find(|(name, _)| &**name == "self").map(|(_, ty)| ty);
     CostEstimator { environment, root, locals: Vec::new() }.estimate(typed).cost
@@ -171,8 +173,8 @@ impl<'t> CostEstimator<'t> {
         let parts: Vec<_> = rest.iter().map(|part| self.estimate_with_locals(&locals, part)).collect();
         let body = parts.last().copied().unwrap_or_default();
 
-        let (each, once) = macro_overhead(comprehension.kind);
-        let each = total_cost(&parts).saturating_add(each);
+        let MacroOverhead { per_element, once } = MacroOverhead::of(comprehension.kind);
+        let each = total_cost(&parts).saturating_add(per_element);
         let looping = Estimate::costing(range.size().max.saturating_mul(each)).plus(range.cost).plus(once);
         let list_of = |element: Size| Some(EntrySizes::of_list(&[]).with_value(element));
 
@@ -218,18 +220,26 @@ fn collection<'t>(count: usize, entries: EntrySizes) -> Estimate<'t> {
     Estimate { size: Some(Size::exactly(count as u64)), entries: Some(entries), ..Estimate::default() }
 }
 
-/// Returns the cost of a macro's expansion for each element, and once.
-fn macro_overhead(kind: MacroKind) -> (u64, u64) {
-    match kind {
-        MacroKind::All => (3, 1),
-        MacroKind::Exists => (4, 1),
-        MacroKind::ExistsOne => (2, 2),
-        MacroKind::Filter => (13, 11),
-        MacroKind::Map => (12, 11),
-        MacroKind::SortBy => (12, 23),
-        MacroKind::TransformMap => (3, 31),
-        MacroKind::TransformMapEntry => (2, 31),
-        MacroKind::OptMap => (0, 13),
-        MacroKind::OptFlatMap => (0, 12),
+/// The cost of the nodes that upstream's expansion of a macro adds around its range and its body. Macros are not
+/// expanded here, so the cost of those nodes is listed instead.
+struct MacroOverhead {
+    per_element: u64,
+    once: u64,
+}
+
+impl MacroOverhead {
+    fn of(kind: MacroKind) -> Self {
+        match kind {
+            MacroKind::All => Self { per_element: 3, once: 1 },
+            MacroKind::Exists => Self { per_element: 4, once: 1 },
+            MacroKind::ExistsOne => Self { per_element: 2, once: 2 },
+            MacroKind::Filter => Self { per_element: 13, once: 11 },
+            MacroKind::Map => Self { per_element: 12, once: 11 },
+            MacroKind::SortBy => Self { per_element: 12, once: 23 },
+            MacroKind::TransformMap => Self { per_element: 3, once: 31 },
+            MacroKind::TransformMapEntry => Self { per_element: 2, once: 31 },
+            MacroKind::OptMap => Self { per_element: 0, once: 13 },
+            MacroKind::OptFlatMap => Self { per_element: 0, once: 12 },
+        }
     }
 }
