@@ -14,7 +14,7 @@ use kube_api_schema::object::{list, text};
 use serde_json::{Value, json};
 
 use super::Review;
-use super::matching::{self, AdmissionAttributes, MatchedApiVersion};
+use super::matching::{self, AdmissionAttributes, MatchedApiVersion, OperationName};
 use crate::policy::auth;
 use crate::policy::auth::Authorizer;
 
@@ -53,7 +53,7 @@ pub(super) fn admission_request(attrs: &AdmissionAttributes<'_>, matched: &Match
         "requestKind": group_version_kind(review, request_kind),
         "requestResource": group_version_resource(review, request_kind),
         "name": review.name,
-        "operation": attrs.operation.0,
+        "operation": attrs.operation.as_str(),
         "userInfo": user_info(review.user),
         "dryRun": review.dry_run,
         "options": request_options(attrs),
@@ -86,11 +86,11 @@ fn group_version_resource(review: &Review<'_>, kind: &Kind) -> Value {
 
 /// Returns the request's options as an object such as `CreateOptions`, or `null` for a `CONNECT` request.
 fn request_options(attrs: &AdmissionAttributes<'_>) -> Value {
-    let kind = match attrs.operation.0 {
-        "CREATE" => "CreateOptions",
-        "UPDATE" => "UpdateOptions",
-        "DELETE" => "DeleteOptions",
-        _ => return Value::Null,
+    let kind = match attrs.operation {
+        OperationName::Create => "CreateOptions",
+        OperationName::Update => "UpdateOptions",
+        OperationName::Delete => "DeleteOptions",
+        OperationName::Connect => return Value::Null,
     };
 
     let mut options = Value::Object(attrs.review.context.given_options());

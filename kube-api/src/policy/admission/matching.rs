@@ -13,9 +13,28 @@ use serde_json::Value;
 pub(super) use super::matched::MatchedApiVersion;
 use super::{CONNECT, Review, namespace, operation_name};
 
-/// An admission operation as rules spell it: `CREATE`, `UPDATE`, `DELETE` or `CONNECT`.
+/// An operation that the rules of webhooks and policies can name: a write, or a connection to a pod.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct OperationName(pub(super) &'static str);
+pub(super) enum OperationName {
+    Create,
+    Update,
+    Delete,
+    Connect,
+}
+
+impl OperationName {
+    pub(super) const COUNT: usize = 4;
+
+    /// Returns the operation as rules, reviews and metrics spell it.
+    pub(super) fn as_str(self) -> &'static str {
+        match self {
+            Self::Create => "CREATE",
+            Self::Update => "UPDATE",
+            Self::Delete => "DELETE",
+            Self::Connect => "CONNECT",
+        }
+    }
+}
 
 /// The attributes of a request, as seen by webhooks and policies.
 #[derive(Clone, Copy)]
@@ -129,7 +148,7 @@ impl ResourceRule {
 
     /// Whether the rule matches the request's operation and subresource, ignoring the resource.
     fn matches_operation_and_subresource(&self, attrs: &AdmissionAttributes<'_>) -> bool {
-        any_matches(&self.operations, attrs.operation.0)
+        any_matches(&self.operations, attrs.operation.as_str())
             && self.resources.iter().any(|pattern| {
                 let (_, subresource) = split_pattern(pattern);
                 pattern_matches(subresource, attrs.review.subresource)
@@ -147,7 +166,7 @@ impl ResourceRule {
         };
 
         is_in_scope
-            && any_matches(&self.operations, attrs.operation.0)
+            && any_matches(&self.operations, attrs.operation.as_str())
             && any_matches(&self.groups, &kind.group)
             && any_matches(&self.versions, &kind.version)
             && self.matches_resource(resource_name(review, kind), review.subresource)

@@ -90,13 +90,15 @@ pub enum Operation {
 
 /// Returns the name of an operation as webhook and policy rules spell it.
 fn operation_name(operation: Operation) -> matching::OperationName {
-    matching::OperationName(match operation {
-        Operation::Create => "CREATE",
-        Operation::Update => "UPDATE",
-        Operation::Delete => "DELETE",
-    })
+    match operation {
+        Operation::Create => matching::OperationName::Create,
+        Operation::Update => matching::OperationName::Update,
+        Operation::Delete => matching::OperationName::Delete,
+    }
 }
-const CONNECT: matching::OperationName = matching::OperationName("CONNECT");
+
+/// The operation of exec, attach and port-forward requests, which are not writes and so have no [`Operation`].
+const CONNECT: matching::OperationName = matching::OperationName::Connect;
 
 /// The attributes of a write request under admission.
 #[derive(Debug)]

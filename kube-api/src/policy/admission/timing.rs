@@ -10,8 +10,6 @@ use tokio::time::Instant;
 use super::matching::OperationName;
 use super::{Admission, AdmissionMetrics};
 
-const OPERATIONS: [&str; 4] = ["CREATE", "UPDATE", "DELETE", "CONNECT"];
-
 /// A pass over all admission plugins: mutating or validating.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum AdmissionPhase {
@@ -50,7 +48,8 @@ impl Outcome {
 type HistogramSlot = OnceLock<Arc<AtomicHistogram>>;
 
 /// The cached histograms of one plugin or of whole phases, indexed by phase, operation and outcome.
-type CachedLatencyHistograms = [[[HistogramSlot; Outcome::COUNT]; OPERATIONS.len()]; AdmissionPhase::COUNT];
+type CachedLatencyHistograms =
+    [[[HistogramSlot; Outcome::COUNT]; OperationName::COUNT]; AdmissionPhase::COUNT];
 
 /// The metrics of an admission chain, with cached latency histograms.
 #[derive(Debug, Default)]
@@ -75,7 +74,6 @@ impl AdmissionTimings {
         phase: AdmissionPhase,
         operation: OperationName,
     ) -> AdmissionPhaseTimer<'_> {
-        let operation = OPERATIONS.iter().position(|name| *name == operation.0).unwrap_or_default();
         let started = Instant::now();
         AdmissionPhaseTimer { timings: self, phase, operation, started, last: started }
     }
@@ -86,8 +84,7 @@ impl AdmissionTimings {
 pub(super) struct AdmissionPhaseTimer<'r> {
     timings: &'r AdmissionTimings,
     phase: AdmissionPhase,
-    /// The index into [`OPERATIONS`].
-    operation: usize,
+    operation: OperationName,
     started: Instant,
     /// The time at which the previous plugin ended.
     last: Instant,
@@ -128,11 +125,11 @@ impl AdmissionPhaseTimer<'_> {
     }
 
     fn slot<'h>(&self, histograms: &'h CachedLatencyHistograms, outcome: Outcome) -> &'h HistogramSlot {
-        &histograms[self.phase as usize][self.operation][outcome as usize]
+        &histograms[self.phase as usize][self.operation as usize][outcome as usize]
     }
 
     /// Returns the values of the labels `type`, `operation` and `rejected`.
     fn labels(&self, outcome: Outcome) -> [&'static str; 3] {
-        [self.phase.type_label(), OPERATIONS[self.operation], outcome.rejected_label()]
+        [self.phase.type_label(), self.operation.as_str(), outcome.rejected_label()]
     }
 }

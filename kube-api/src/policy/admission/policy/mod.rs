@@ -173,7 +173,7 @@ impl<R: PolicyRules> CompiledPolicy<R> {
         let started = Instant::now();
         let result =
             self.conditions.all_match(authorizer, attrs.review.user, &self.environment, inputs).await;
-        let labels = [self.name.as_str(), "policy", "validate", attrs.operation.0];
+        let labels = [self.name.as_str(), "policy", "validate", attrs.operation.as_str()];
         self.metrics.record_match_conditions(labels, started.elapsed(), &result);
         result
     }

@@ -26,7 +26,7 @@ impl AdmissionWebhook {
         object: Value,
         index: usize,
     ) -> Result<Option<AdmissionResponse>> {
-        let meter = CallMeter::start(self, attrs.operation.0);
+        let meter = CallMeter::start(self, attrs.operation.as_str());
         let result = self.try_call(attrs, matched, object).await;
         meter.finish(&result);
 
@@ -94,7 +94,7 @@ impl AdmissionWebhook {
             .span(attrs, &uid)
             .instrument(client.post(attrs.lookup, request.to_string().into(), self.timeout))
             .await
-            .map_err(|error| CallError::Transport { reason: error.to_string() })?;
+            .map_err(|error| CallError::Transport(Box::new(error)))?;
 
         // The body of an error response is untrusted, so it is left out of the message.
         if !(StatusCode::OK..=StatusCode::PARTIAL_CONTENT).contains(&reply.status) {
@@ -122,7 +122,7 @@ impl AdmissionWebhook {
             .with("webhook", &self.name)
             .with("resource", format_args!("{}/{}, Resource={}", kind.group, kind.version, kind.plural))
             .with("subresource", attrs.review.subresource)
-            .with("operation", attrs.operation.0)
+            .with("operation", attrs.operation.as_str())
             .with("UID", uid)
     }
 

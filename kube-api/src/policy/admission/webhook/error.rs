@@ -1,8 +1,12 @@
 //! The errors of admission webhook calls. The messages reach the client, so each includes its cause.
 
+use std::sync::Arc;
+
 use http::StatusCode;
 use kube_api_schema::error::Error;
 use kube_api_values::base64;
+
+use crate::net::outbound::{RequestError, TargetError};
 
 /// The reason why a webhook call did not admit the request.
 #[derive(Debug)]
@@ -22,8 +26,8 @@ pub(super) enum CallError {
     NoReviewVersion,
     #[error(transparent)]
     ClientConfig(ClientConfigError),
-    #[error("failed to call webhook: {reason}")]
-    Transport { reason: String },
+    #[error("failed to call webhook: {0}")]
+    Transport(Box<RequestError>),
     #[error("failed to call webhook: the server answered {0}")]
     Status(StatusCode),
     #[error("received invalid webhook response: {0}")]
@@ -32,11 +36,15 @@ pub(super) enum CallError {
     UnsupportedPatchType(String),
 }
 
-/// A webhook's `clientConfig` is unusable.
+/// A webhook's `clientConfig` is unusable. Every call of that webhook fails with a clone of this error.
 #[derive(Debug, Clone, thiserror::Error)]
-#[error("could not get REST client: {reason}")]
-pub(super) struct ClientConfigError {
-    pub(super) reason: String,
+#[error("could not get REST client: {0}")]
+pub(super) struct ClientConfigError(Arc<TargetError>);
+
+impl From<TargetError> for ClientConfigError {
+    fn from(error: TargetError) -> Self {
+        Self(Arc::new(error))
+    }
 }
 
 /// The reason why a response body is not a valid `AdmissionReview`.

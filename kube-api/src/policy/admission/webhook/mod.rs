@@ -137,10 +137,8 @@ fn compile_webhooks(
 impl AdmissionWebhook {
     fn new(configuration: &str, spec: &Value, webhook_type: WebhookType, metrics: AdmissionMetrics) -> Self {
         let timeout_seconds = spec["timeoutSeconds"].as_u64().unwrap_or(DEFAULT_TIMEOUT_SECONDS);
-        let client = match OutboundTarget::new(&spec["clientConfig"]) {
-            Ok(target) => Ok(OutboundClient::new(target)),
-            Err(error) => Err(ClientConfigError { reason: error.to_string() }),
-        };
+        let target = OutboundTarget::new(&spec["clientConfig"]);
+        let client = target.map(OutboundClient::new).map_err(ClientConfigError::from);
 
         Self {
             configuration: configuration.to_owned(),
@@ -173,7 +171,8 @@ impl AdmissionWebhook {
         let inputs = CelInputs::new(attrs, &matched).await?;
         let started = Instant::now();
         let result = self.conditions.all_match(authorizer, attrs.review.user, &ENVIRONMENT, &inputs).await;
-        let labels = [self.name.as_str(), "webhook", self.webhook_type.metric_label(), attrs.operation.0];
+        let labels =
+            [self.name.as_str(), "webhook", self.webhook_type.metric_label(), attrs.operation.as_str()];
         self.metrics.record_match_conditions(labels, started.elapsed(), &result);
 
         match result {
