@@ -15,6 +15,17 @@ const MAX_CONTENT_BYTES: u64 = MAX_REQUEST_BYTES - 2;
 /// The maximum nesting depth to which a schema is converted.
 const MAX_DEPTH: usize = 64;
 
+// Upstream's bounds on the JSON size of values, in bytes and including any quotes or brackets.
+const MIN_BOOL_BYTES: u64 = 4;
+const MIN_NUMBER_BYTES: u64 = 1;
+const MIN_STRING_BYTES: u64 = 2;
+const MIN_COLLECTION_BYTES: u64 = 2;
+const MIN_DURATION_BYTES: u64 = 3;
+const MAX_DURATION_BYTES: u64 = 32;
+const DATE_BYTES: u64 = 12;
+const MIN_DATE_TIME_BYTES: u64 = 21;
+const MAX_DATE_TIME_BYTES: u64 = 32;
+
 /// A CEL type, with the minimum size of its JSON serialization in bytes. The size bounds how many such values a
 /// list or map without a limit can hold.
 struct SizedType {
@@ -56,7 +67,8 @@ fn schema_type(schema: &Json, is_resource: bool, name: &str, depth: usize) -> Op
         return None;
     }
     if schema["x-kubernetes-int-or-string"] == true {
-        return Some(SizedType::new(CelTypeKind::Dyn, max_string_bytes(schema, MAX_CONTENT_BYTES), 1));
+        let max_size = max_string_bytes(schema, MAX_CONTENT_BYTES);
+        return Some(SizedType::new(CelTypeKind::Dyn, max_size, MIN_NUMBER_BYTES));
     }
 
     let is_resource = is_resource || schema["x-kubernetes-embedded-resource"] == true;
@@ -65,9 +77,9 @@ fn schema_type(schema: &Json, is_resource: bool, name: &str, depth: usize) -> Op
         "object" if schema["additionalProperties"].is_object() => map_type_of(schema, name, depth),
         "object" => Some(object_type_of(schema, is_resource, name, depth)),
         "string" => Some(string_type_of(schema)),
-        "boolean" => Some(SizedType::new(CelTypeKind::Bool, 0, 4)),
-        "number" => Some(SizedType::new(CelTypeKind::Double, 0, 1)),
-        "integer" => Some(SizedType::new(CelTypeKind::Int, 0, 1)),
+        "boolean" => Some(SizedType::new(CelTypeKind::Bool, 0, MIN_BOOL_BYTES)),
+        "number" => Some(SizedType::new(CelTypeKind::Double, 0, MIN_NUMBER_BYTES)),
+        "integer" => Some(SizedType::new(CelTypeKind::Int, 0, MIN_NUMBER_BYTES)),
         _ => None,
     }
 }
@@ -83,20 +95,20 @@ fn list_type_of(schema: &Json, name: &str, depth: usize) -> Option<SizedType> {
         }
         _ => ListType::Atomic,
     };
-    Some(SizedType::new(CelTypeKind::List(Arc::new(element.ty), list_type), max_size, 2))
+    Some(SizedType::new(CelTypeKind::List(Arc::new(element.ty), list_type), max_size, MIN_COLLECTION_BYTES))
 }
 
 fn map_type_of(schema: &Json, name: &str, depth: usize) -> Option<SizedType> {
     let value = schema_type(&schema["additionalProperties"], false, &format!("{name}.@elem"), depth + 1)?;
     // Upstream assumes six more bytes for each entry's key and punctuation.
     let max_size = get_u64(schema, "maxProperties").unwrap_or(MAX_CONTENT_BYTES / (value.min_bytes + 6));
-    Some(SizedType { ty: Type::map(value.ty).with_max_size(max_size), min_bytes: 2 })
+    Some(SizedType { ty: Type::map(value.ty).with_max_size(max_size), min_bytes: MIN_COLLECTION_BYTES })
 }
 
 fn object_type_of(schema: &Json, is_resource: bool, name: &str, depth: usize) -> SizedType {
     let empty = Map::new();
     let mut fields = BTreeMap::new();
-    let mut min_bytes = 2;
+    let mut min_bytes = MIN_COLLECTION_BYTES;
     for (key, property) in schema["properties"].as_object().unwrap_or(&empty) {
         let Some(field) = schema_type(property, false, &format!("{name}.{key}"), depth + 1) else {
             continue;
@@ -137,22 +149,20 @@ fn max_string_bytes(schema: &Json, default: u64) -> u64 {
     get_u64(schema, "maxLength").map_or(default, |max_size| max_size.saturating_mul(4))
 }
 
-/// The sizes of the formats are upstream's, and include the quotes.
+/// Returns the type of a string, which its `format` may turn into bytes, a duration or a timestamp.
 fn string_type_of(schema: &Json) -> SizedType {
     match schema["format"].as_str() {
         Some("byte") => {
-            SizedType::new(CelTypeKind::Bytes, get_u64(schema, "maxLength").unwrap_or(MAX_CONTENT_BYTES), 2)
+            let max_size = get_u64(schema, "maxLength").unwrap_or(MAX_CONTENT_BYTES);
+            SizedType::new(CelTypeKind::Bytes, max_size, MIN_STRING_BYTES)
         }
-        Some("duration") => SizedType::new(CelTypeKind::Duration, 32, 3),
-        Some("date") => SizedType::new(CelTypeKind::Timestamp, 12, 12),
-        Some("date-time") => SizedType::new(CelTypeKind::Timestamp, 32, 21),
+        Some("duration") => SizedType::new(CelTypeKind::Duration, MAX_DURATION_BYTES, MIN_DURATION_BYTES),
+        Some("date") => SizedType::new(CelTypeKind::Timestamp, DATE_BYTES, DATE_BYTES),
+        Some("date-time") => SizedType::new(CelTypeKind::Timestamp, MAX_DATE_TIME_BYTES, MIN_DATE_TIME_BYTES),
         _ => {
             let longest = strings(&schema["enum"]).map(|value| value.len() as u64).max();
-            SizedType::new(
-                CelTypeKind::Text,
-                max_string_bytes(schema, longest.unwrap_or(MAX_CONTENT_BYTES)),
-                2,
-            )
+            let max_size = max_string_bytes(schema, longest.unwrap_or(MAX_CONTENT_BYTES));
+            SizedType::new(CelTypeKind::Text, max_size, MIN_STRING_BYTES)
         }
     }
 }

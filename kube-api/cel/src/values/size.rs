@@ -6,9 +6,13 @@ use serde_json::{Map, Value as Json};
 
 use crate::values::value::Value;
 
+/// The size at which counting stops.
 const MAX_COUNTED: usize = 20_000_000;
+/// The size of a value past that limit. Reading 100 bytes costs one unit, so reading this costs twice the budget.
 const OVER_BUDGET_SIZE: usize = 200 * crate::MAX_COST as usize;
+/// The size of a list's element, without its contents.
 const ELEMENT_SIZE: usize = 10;
+/// The size of a map's entry, without its contents.
 const ENTRY_SIZE: usize = 20;
 /// The extra size of a new JSON object, whose first entry allocates room for many.
 const OBJECT_SIZE: usize = 100;
