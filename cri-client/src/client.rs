@@ -63,16 +63,14 @@ impl Client {
         Self { observe: self.observe.or(Some(observe)), ..self }
     }
 
-    /// Starts observing a call, given the client's field for its service and the name of its request type.
+    /// Starts observing a call, given the names of its gRPC service and of its request type.
     fn start_observer(
         &self,
-        service: &str,
+        service: &'static str,
         request: &'static str,
         metadata: &mut MetadataMap,
     ) -> Option<Box<dyn CallObserver>> {
         let observe = self.observe?;
-        let service =
-            if service == "images" { "runtime.v1.ImageService" } else { "runtime.v1.RuntimeService" };
         // Each request type is named after its method.
         let method = request.trim_end_matches("Request");
 
@@ -129,21 +127,26 @@ async fn call_with_timeout<T>(
     response.map(tonic::Response::into_inner).map_err(|status| Error::from_status(rpc, deadline, &status))
 }
 
-/// Generates one client method per RPC from its service, name, message types, and a function that computes
-/// its timeout.
+/// Generates a method of [`Client`] for each RPC of a gRPC service. `field` is the client's field for that service.
+///
+/// An RPC times out after [`Config::request_timeout`], unless it names a function that computes its timeout.
 macro_rules! rpcs {
-    ($($(#[$doc:meta])* $service:ident.$name:ident($request:ident) -> $response:ident, $deadline:expr;)*) => {
+    (@timeout $config:expr, $request:expr) => { $config.request_timeout };
+    (@timeout $config:expr, $request:expr, $timeout:ident) => { $timeout(&$config, &$request) };
+    (
+        service = $service:literal, field = $field:ident;
+        $($(#[$doc:meta])* fn $name:ident($request:ident) -> $response:ident $(, timeout = $timeout:ident)?;)*
+    ) => {
         impl Client {
             $(
                 $(#[$doc])*
                 pub async fn $name(&self, request: v1::$request) -> Result<v1::$response> {
-                    let deadline: fn(&Config, &v1::$request) -> Duration = $deadline;
-                    let deadline = deadline(&self.config, &request);
-                    let mut service = self.$service.clone();
+                    let deadline = rpcs!(@timeout self.config, request $(, $timeout)?);
+                    let mut service = self.$field.clone();
                     let mut message = tonic::Request::new(request);
                     message.set_timeout(deadline);
-                    let metadata = message.metadata_mut();
-                    let observer = self.start_observer(stringify!($service), stringify!($request), metadata);
+
+                    let observer = self.start_observer($service, stringify!($request), message.metadata_mut());
                     call_with_timeout(stringify!($name), deadline, observer, service.$name(message)).await
                 }
             )*
@@ -151,79 +154,140 @@ macro_rules! rpcs {
     };
 }
 
-/// Adds a request's own timeout in seconds, such as a grace period, to the RPC timeout.
-fn plus_seconds(base: Duration, seconds: i64) -> Duration {
-    base.saturating_add(Duration::from_secs(u64::try_from(seconds).unwrap_or(0)))
+rpcs! {
+    service = "runtime.v1.RuntimeService", field = runtime;
+
+    /// Returns the runtime's name and version.
+    fn version(VersionRequest) -> VersionResponse;
+
+    /// Returns whether the runtime and its network are ready.
+    fn status(StatusRequest) -> StatusResponse;
+
+    /// Creates and starts a pod sandbox, including its network.
+    fn run_pod_sandbox(RunPodSandboxRequest) -> RunPodSandboxResponse, timeout = run_sandbox_timeout;
+
+    /// Stops a sandbox and its containers. Succeeds if it is already stopped or does not exist.
+    fn stop_pod_sandbox(StopPodSandboxRequest) -> StopPodSandboxResponse;
+
+    /// Removes a sandbox and its containers. Succeeds if it does not exist.
+    fn remove_pod_sandbox(RemovePodSandboxRequest) -> RemovePodSandboxResponse;
+
+    /// Returns a sandbox's state and IP addresses.
+    fn pod_sandbox_status(PodSandboxStatusRequest) -> PodSandboxStatusResponse;
+
+    /// Lists the sandboxes that match a filter.
+    fn list_pod_sandbox(ListPodSandboxRequest) -> ListPodSandboxResponse;
+
+    /// Creates a container in a sandbox without starting it.
+    fn create_container(CreateContainerRequest) -> CreateContainerResponse;
+
+    /// Starts a created container.
+    fn start_container(StartContainerRequest) -> StartContainerResponse;
+
+    /// Stops a container by sending its stop signal, and SIGKILL after `timeout` seconds.
+    fn stop_container(StopContainerRequest) -> StopContainerResponse, timeout = stop_container_timeout;
+
+    /// Removes a container, killing it first if it is running. Succeeds if it does not exist.
+    fn remove_container(RemoveContainerRequest) -> RemoveContainerResponse;
+
+    /// Lists the containers that match a filter.
+    fn list_containers(ListContainersRequest) -> ListContainersResponse;
+
+    /// Returns a container's state, exit code and timestamps.
+    fn container_status(ContainerStatusRequest) -> ContainerStatusResponse;
+
+    /// Updates the resource limits of a running container.
+    fn update_container_resources(UpdateContainerResourcesRequest) -> UpdateContainerResourcesResponse;
+
+    /// Makes the runtime reopen a container's log file after it was rotated.
+    fn reopen_container_log(ReopenContainerLogRequest) -> ReopenContainerLogResponse;
+
+    /// Runs a command in a container and returns its output. With a `timeout` of zero, only this client's
+    /// request timeout applies.
+    fn exec_sync(ExecSyncRequest) -> ExecSyncResponse, timeout = exec_sync_timeout;
+
+    /// Prepares a streaming exec session. Open the returned URL with [`crate::streaming`].
+    fn exec(ExecRequest) -> ExecResponse;
+
+    /// Prepares a session attached to a container's main process. Open the returned URL with [`crate::streaming`].
+    fn attach(AttachRequest) -> AttachResponse;
+
+    /// Prepares a port-forward session to a sandbox.
+    fn port_forward(PortForwardRequest) -> PortForwardResponse;
+
+    /// Returns the resource usage of one container.
+    fn container_stats(ContainerStatsRequest) -> ContainerStatsResponse;
+
+    /// Returns the resource usage of all containers that match a filter.
+    fn list_container_stats(ListContainerStatsRequest) -> ListContainerStatsResponse;
+
+    /// Returns the resource usage of one sandbox.
+    fn pod_sandbox_stats(PodSandboxStatsRequest) -> PodSandboxStatsResponse;
+
+    /// Returns the resource usage of all sandboxes that match a filter.
+    fn list_pod_sandbox_stats(ListPodSandboxStatsRequest) -> ListPodSandboxStatsResponse;
+
+    /// Tells the runtime the node's pod CIDR.
+    fn update_runtime_config(UpdateRuntimeConfigRequest) -> UpdateRuntimeConfigResponse;
+
+    /// Returns the runtime's configuration, which names its cgroup driver.
+    fn runtime_config(RuntimeConfigRequest) -> RuntimeConfigResponse;
+
+    /// Checkpoints a container to a file. With a `timeout` of zero, only this client's request timeout applies.
+    fn checkpoint_container(CheckpointContainerRequest) -> CheckpointContainerResponse,
+        timeout = checkpoint_timeout;
+
+    /// Lists the descriptors of the metrics that the runtime can report.
+    fn list_metric_descriptors(ListMetricDescriptorsRequest) -> ListMetricDescriptorsResponse;
+
+    /// Returns the metrics of all sandboxes.
+    fn list_pod_sandbox_metrics(ListPodSandboxMetricsRequest) -> ListPodSandboxMetricsResponse;
+
+    /// Updates the resource limits of a running sandbox.
+    fn update_pod_sandbox_resources(UpdatePodSandboxResourcesRequest) -> UpdatePodSandboxResourcesResponse;
 }
 
 rpcs! {
-    /// Returns the runtime's name and version.
-    runtime.version(VersionRequest) -> VersionResponse, |c, _| c.request_timeout;
-    /// Returns whether the runtime and its network are ready.
-    runtime.status(StatusRequest) -> StatusResponse, |c, _| c.request_timeout;
-    /// Creates and starts a pod sandbox, including its network.
-    runtime.run_pod_sandbox(RunPodSandboxRequest) -> RunPodSandboxResponse, |c, _| c.request_timeout * 2;
-    /// Stops a sandbox and its containers. Succeeds if it is already stopped or does not exist.
-    runtime.stop_pod_sandbox(StopPodSandboxRequest) -> StopPodSandboxResponse, |c, _| c.request_timeout;
-    /// Removes a sandbox and its containers. Succeeds if it does not exist.
-    runtime.remove_pod_sandbox(RemovePodSandboxRequest) -> RemovePodSandboxResponse, |c, _| c.request_timeout;
-    /// Returns a sandbox's state and IP addresses.
-    runtime.pod_sandbox_status(PodSandboxStatusRequest) -> PodSandboxStatusResponse, |c, _| c.request_timeout;
-    /// Lists the sandboxes that match a filter.
-    runtime.list_pod_sandbox(ListPodSandboxRequest) -> ListPodSandboxResponse, |c, _| c.request_timeout;
-    /// Creates a container in a sandbox without starting it.
-    runtime.create_container(CreateContainerRequest) -> CreateContainerResponse, |c, _| c.request_timeout;
-    /// Starts a created container.
-    runtime.start_container(StartContainerRequest) -> StartContainerResponse, |c, _| c.request_timeout;
-    /// Stops a container by sending its stop signal, and SIGKILL after `timeout` seconds.
-    runtime.stop_container(StopContainerRequest) -> StopContainerResponse, |c, r| plus_seconds(c.request_timeout, r.timeout);
-    /// Removes a container, killing it first if it is running. Succeeds if it does not exist.
-    runtime.remove_container(RemoveContainerRequest) -> RemoveContainerResponse, |c, _| c.request_timeout;
-    /// Lists the containers that match a filter.
-    runtime.list_containers(ListContainersRequest) -> ListContainersResponse, |c, _| c.request_timeout;
-    /// Returns a container's state, exit code and timestamps.
-    runtime.container_status(ContainerStatusRequest) -> ContainerStatusResponse, |c, _| c.request_timeout;
-    /// Updates the resource limits of a running container.
-    runtime.update_container_resources(UpdateContainerResourcesRequest) -> UpdateContainerResourcesResponse, |c, _| c.request_timeout;
-    /// Makes the runtime reopen a container's log file after it was rotated.
-    runtime.reopen_container_log(ReopenContainerLogRequest) -> ReopenContainerLogResponse, |c, _| c.request_timeout;
-    /// Runs a command in a container and returns its output. With a `timeout` of zero, only this client's
-    /// request timeout applies.
-    runtime.exec_sync(ExecSyncRequest) -> ExecSyncResponse, |c, r| plus_seconds(c.request_timeout, r.timeout);
-    /// Prepares a streaming exec session. Open the returned URL with [`crate::streaming`].
-    runtime.exec(ExecRequest) -> ExecResponse, |c, _| c.request_timeout;
-    /// Prepares a session attached to a container's main process. Open the returned URL with [`crate::streaming`].
-    runtime.attach(AttachRequest) -> AttachResponse, |c, _| c.request_timeout;
-    /// Prepares a port-forward session to a sandbox.
-    runtime.port_forward(PortForwardRequest) -> PortForwardResponse, |c, _| c.request_timeout;
-    /// Returns the resource usage of one container.
-    runtime.container_stats(ContainerStatsRequest) -> ContainerStatsResponse, |c, _| c.request_timeout;
-    /// Returns the resource usage of all containers that match a filter.
-    runtime.list_container_stats(ListContainerStatsRequest) -> ListContainerStatsResponse, |c, _| c.request_timeout;
-    /// Returns the resource usage of one sandbox.
-    runtime.pod_sandbox_stats(PodSandboxStatsRequest) -> PodSandboxStatsResponse, |c, _| c.request_timeout;
-    /// Returns the resource usage of all sandboxes that match a filter.
-    runtime.list_pod_sandbox_stats(ListPodSandboxStatsRequest) -> ListPodSandboxStatsResponse, |c, _| c.request_timeout;
-    /// Tells the runtime the node's pod CIDR.
-    runtime.update_runtime_config(UpdateRuntimeConfigRequest) -> UpdateRuntimeConfigResponse, |c, _| c.request_timeout;
-    /// Returns the runtime's configuration, which names its cgroup driver.
-    runtime.runtime_config(RuntimeConfigRequest) -> RuntimeConfigResponse, |c, _| c.request_timeout;
-    /// Checkpoints a container to a file. With a `timeout` of zero, only this client's request timeout applies.
-    runtime.checkpoint_container(CheckpointContainerRequest) -> CheckpointContainerResponse, |c, r| plus_seconds(c.request_timeout, r.timeout);
-    /// Lists the descriptors of the metrics that the runtime can report.
-    runtime.list_metric_descriptors(ListMetricDescriptorsRequest) -> ListMetricDescriptorsResponse, |c, _| c.request_timeout;
-    /// Returns the metrics of all sandboxes.
-    runtime.list_pod_sandbox_metrics(ListPodSandboxMetricsRequest) -> ListPodSandboxMetricsResponse, |c, _| c.request_timeout;
-    /// Updates the resource limits of a running sandbox.
-    runtime.update_pod_sandbox_resources(UpdatePodSandboxResourcesRequest) -> UpdatePodSandboxResourcesResponse, |c, _| c.request_timeout;
+    service = "runtime.v1.ImageService", field = images;
+
     /// Lists the images that the runtime has stored.
-    images.list_images(ListImagesRequest) -> ListImagesResponse, |c, _| c.request_timeout;
+    fn list_images(ListImagesRequest) -> ListImagesResponse;
+
     /// Returns the status of an image, which is empty if the image is not present.
-    images.image_status(ImageStatusRequest) -> ImageStatusResponse, |c, _| c.request_timeout;
+    fn image_status(ImageStatusRequest) -> ImageStatusResponse;
+
     /// Pulls an image from its registry.
-    images.pull_image(PullImageRequest) -> PullImageResponse, |c, _| c.pull_timeout;
+    fn pull_image(PullImageRequest) -> PullImageResponse, timeout = pull_timeout;
+
     /// Removes an image. Succeeds if it does not exist.
-    images.remove_image(RemoveImageRequest) -> RemoveImageResponse, |c, _| c.request_timeout;
+    fn remove_image(RemoveImageRequest) -> RemoveImageResponse;
+
     /// Returns the usage of the filesystems that store images.
-    images.image_fs_info(ImageFsInfoRequest) -> ImageFsInfoResponse, |c, _| c.request_timeout;
+    fn image_fs_info(ImageFsInfoRequest) -> ImageFsInfoResponse;
+}
+
+/// Doubles the request timeout, because the runtime also sets up the pod's network.
+fn run_sandbox_timeout(config: &Config, _: &v1::RunPodSandboxRequest) -> Duration {
+    config.request_timeout * 2
+}
+
+fn stop_container_timeout(config: &Config, request: &v1::StopContainerRequest) -> Duration {
+    plus_seconds(config.request_timeout, request.timeout)
+}
+
+fn exec_sync_timeout(config: &Config, request: &v1::ExecSyncRequest) -> Duration {
+    plus_seconds(config.request_timeout, request.timeout)
+}
+
+fn checkpoint_timeout(config: &Config, request: &v1::CheckpointContainerRequest) -> Duration {
+    plus_seconds(config.request_timeout, request.timeout)
+}
+
+fn pull_timeout(config: &Config, _: &v1::PullImageRequest) -> Duration {
+    config.pull_timeout
+}
+
+/// Adds a request's own timeout in seconds, such as a grace period, to the RPC timeout. A negative one adds nothing.
+fn plus_seconds(base: Duration, seconds: i64) -> Duration {
+    base.saturating_add(Duration::from_secs(u64::try_from(seconds).unwrap_or(0)))
 }

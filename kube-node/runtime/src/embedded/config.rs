@@ -66,6 +66,7 @@ impl EmbeddedConfig {
     /// # Errors
     /// Returns [`Error::Invalid`] naming the invalid field, or [`Error::Unavailable`] if not running as root.
     pub fn validate(&self) -> Result<()> {
+        // Paths in the data directory go into overlayfs mount options, where colons and commas are separators.
         if !self.data_dir.is_absolute() || self.data_dir.to_string_lossy().contains([':', ',']) {
             return Err(Error::Invalid(format!(
                 "data_dir: {} is not an absolute path without colons and commas",

@@ -1,17 +1,13 @@
 //! Parses the stop signals of images and pods.
 
-pub(super) const SIGKILL: i32 = 9;
-pub(super) const SIGTERM: i32 = 15;
+use rustix::process::Signal;
+
+pub(super) const SIGKILL: i32 = Signal::KILL.as_raw();
+pub(super) const SIGTERM: i32 = Signal::TERM.as_raw();
 /// The first real-time signal that glibc leaves to applications.
 const SIGRTMIN: i32 = 34;
+/// The highest signal number on Linux.
 const SIGRTMAX: i32 = 64;
-
-/// The standard signals, in the order of their numbers from 1.
-const NAMES: [&str; 31] = [
-    "HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "KILL", "USR1", "SEGV", "USR2", "PIPE",
-    "ALRM", "TERM", "STKFLT", "CHLD", "CONT", "STOP", "TSTP", "TTIN", "TTOU", "URG", "XCPU", "XFSZ",
-    "VTALRM", "PROF", "WINCH", "IO", "PWR", "SYS",
-];
 
 /// Parses a signal given as a number or as a name, with or without the `SIG` prefix.
 pub(super) fn signal_number(name: &str) -> Option<i32> {
@@ -31,14 +27,46 @@ pub(super) fn signal_number(name: &str) -> Option<i32> {
         return Some(SIGRTMAX - i32::from(offset));
     }
 
-    let canonical = match name {
-        "IOT" => "ABRT",
-        "CLD" => "CHLD",
-        "POLL" => "IO",
-        other => other,
+    standard_signal(name).map(Signal::as_raw)
+}
+
+/// Looks up a standard signal by its name in `signal(7)`, without the `SIG` prefix.
+fn standard_signal(name: &str) -> Option<Signal> {
+    let signal = match name {
+        "HUP" => Signal::HUP,
+        "INT" => Signal::INT,
+        "QUIT" => Signal::QUIT,
+        "ILL" => Signal::ILL,
+        "TRAP" => Signal::TRAP,
+        "ABRT" | "IOT" => Signal::ABORT,
+        "BUS" => Signal::BUS,
+        "FPE" => Signal::FPE,
+        "KILL" => Signal::KILL,
+        "USR1" => Signal::USR1,
+        "SEGV" => Signal::SEGV,
+        "USR2" => Signal::USR2,
+        "PIPE" => Signal::PIPE,
+        "ALRM" => Signal::ALARM,
+        "TERM" => Signal::TERM,
+        "STKFLT" => Signal::STKFLT,
+        "CHLD" | "CLD" => Signal::CHILD,
+        "CONT" => Signal::CONT,
+        "STOP" => Signal::STOP,
+        "TSTP" => Signal::TSTP,
+        "TTIN" => Signal::TTIN,
+        "TTOU" => Signal::TTOU,
+        "URG" => Signal::URG,
+        "XCPU" => Signal::XCPU,
+        "XFSZ" => Signal::XFSZ,
+        "VTALRM" => Signal::VTALARM,
+        "PROF" => Signal::PROF,
+        "WINCH" => Signal::WINCH,
+        "IO" | "POLL" => Signal::IO,
+        "PWR" => Signal::POWER,
+        "SYS" => Signal::SYS,
+        _ => return None,
     };
-    let index = NAMES.iter().position(|known| *known == canonical)?;
-    i32::try_from(index + 1).ok()
+    Some(signal)
 }
 
 #[cfg(test)]

@@ -98,11 +98,10 @@ impl ImageStore {
     pub async fn load_folder(&self, dir: &Path, origin: &Path, progress: &Progress) -> Result<Vec<Image>> {
         let file_name = origin.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let dir = dir.to_owned();
-        let found = blocking(move || {
-            layout::images(&dir, &file_name).map_err(|error| Error::Failed(error.to_string()))
-        })
-        .await
-        .map_err(|error| import_error(origin, error))?;
+        let listing = blocking(move || Ok(layout::images(&dir, &file_name)))
+            .await
+            .map_err(|error| import_error(origin, error))?;
+        let found = listing.map_err(|error| import_error(origin, error))?;
 
         let mut images = Vec::new();
         for image in found {

@@ -49,10 +49,13 @@ impl FirewallConfig {
         }
     }
 
+    /// Returns the IP families whose firewalls are covered, always including IPv4.
     pub(super) fn families(&self) -> impl Iterator<Item = IpFamily> + use<> {
-        IpFamily::BOTH.into_iter().take(if self.ipv6 { 2 } else { 1 })
+        let has_ipv6 = self.ipv6;
+        IpFamily::BOTH.into_iter().filter(move |family| *family == IpFamily::V4 || has_ipv6)
     }
 
+    /// Returns the mask of [`mark_bit`](Self::mark_bit). Unlike a shift, a rotation cannot overflow for a bit above 31.
     pub(super) fn mark(&self) -> u32 {
         1_u32.rotate_left(self.mark_bit.into())
     }

@@ -94,6 +94,24 @@ pub(super) struct EntryChanges {
     pub(super) removed: BTreeSet<Entry>,
 }
 
+impl EntryChanges {
+    /// Records that an entry has appeared. That cancels out a removal which is still pending.
+    fn record_added(&mut self, entry: Entry) {
+        let was_removed = self.removed.remove(&entry);
+        if !was_removed {
+            self.added.insert(entry);
+        }
+    }
+
+    /// Records that an entry has disappeared. That cancels out an addition which is still pending.
+    fn record_removed(&mut self, entry: Entry) {
+        let was_added = self.added.remove(&entry);
+        if !was_added {
+            self.removed.insert(entry);
+        }
+    }
+}
+
 /// The declarations of all objects.
 #[derive(Debug, Default)]
 pub(super) struct Declarations {
@@ -152,8 +170,8 @@ impl EntryCounts {
         for entry in entries {
             let count = self.counts.entry(*entry).or_default();
             *count += 1;
-            if *count == 1 && !self.changes.removed.remove(entry) {
-                self.changes.added.insert(*entry);
+            if *count == 1 {
+                self.changes.record_added(*entry);
             }
         }
     }
@@ -163,8 +181,8 @@ impl EntryCounts {
             let Some(count) = self.counts.remove(entry) else { continue };
             if count > 1 {
                 self.counts.insert(*entry, count - 1);
-            } else if !self.changes.added.remove(entry) {
-                self.changes.removed.insert(*entry);
+            } else {
+                self.changes.record_removed(*entry);
             }
         }
     }

@@ -22,33 +22,54 @@ pub(super) fn has_legacy(family: IpFamily) -> bool {
 }
 
 /// Returns the iptables binaries whose `filter` table exists. Running any other variant would create its table.
-pub(super) fn variants(family: IpFamily, has_nft: bool) -> Vec<&'static str> {
-    let (plain, nft, legacy) = match family {
-        IpFamily::V4 => ("iptables", "iptables-nft", "iptables-legacy"),
-        IpFamily::V6 => ("ip6tables", "ip6tables-nft", "ip6tables-legacy"),
-    };
+pub(super) fn variants(family: IpFamily, has_nft: bool) -> Vec<Variant> {
     let mut used = Vec::new();
     if has_nft {
-        used.push(nft);
+        used.push(Variant::find(family, "nft"));
     }
     if has_legacy(family) {
-        used.push(legacy);
+        used.push(Variant::find(family, "legacy"));
     }
+    used
+}
 
-    // A host with one variant may have it only under the plain name.
-    used.into_iter().map(|name| if command::find(name).is_some() { name } else { plain }).collect()
+/// The iptables binary for one IP family and one kernel backend.
+pub(super) struct Variant {
+    family: IpFamily,
+    /// The binary's name, such as `ip6tables-nft`.
+    program: String,
+}
+
+impl Variant {
+    fn find(family: IpFamily, backend: &str) -> Self {
+        let plain = plain_name(family);
+        let specific = format!("{plain}-{backend}");
+
+        // A host with one variant may have it only under the plain name.
+        let program = if command::find(&specific).is_some() { specific } else { plain.to_owned() };
+        Self { family, program }
+    }
+}
+
+/// Returns the name of the binary that uses the host's default backend.
+fn plain_name(family: IpFamily) -> &'static str {
+    match family {
+        IpFamily::V4 => "iptables",
+        IpFamily::V6 => "ip6tables",
+    }
 }
 
 /// The `filter` table of one iptables variant.
 pub(super) struct Iptables {
-    variant: &'static str,
+    variant: Variant,
     /// The output of `iptables -S`, or why there is none.
     listing: io::Result<String>,
 }
 
 impl Iptables {
-    pub(super) async fn read(variant: &'static str) -> Self {
-        Self { variant, listing: command::run(variant, &["-w", "-S"], "").await }
+    pub(super) async fn read(variant: Variant) -> Self {
+        let listing = command::run(&variant.program, &["-w", "-S"], "").await;
+        Self { variant, listing }
     }
 
     /// Returns whether the table drops by default, or may do so.
@@ -57,12 +78,14 @@ impl Iptables {
         !IptablesFilterTable::parse(listing).dropping_chains().is_empty()
     }
 
+    /// Performs `action`, and returns the table's state. Returns `None` if no chain drops by default, or if the
+    /// pod network's rules have been removed.
     pub(super) async fn reconcile(
         &self,
         config: &FirewallConfig,
         action: FirewallAction,
     ) -> Option<FirewallState> {
-        let plain = self.plain_name();
+        let plain = plain_name(self.variant.family);
         let table = match &self.listing {
             Ok(listing) => IptablesFilterTable::parse(listing),
             // If the iptables binary cannot run, the pod network's rules cannot have been added, so there is
@@ -71,12 +94,12 @@ impl Iptables {
             Err(cause) => return Some(self.blocked(config, plain, cause.to_string(), &CHAINS)),
         };
 
-        let name = if plain == "iptables" { table.owner() } else { plain };
+        let name = if self.variant.family == IpFamily::V4 { table.owner() } else { plain };
         let chains = table.dropping_chains();
         let changes = table.changes(config, action);
         if action != FirewallAction::Inspect && !changes.is_empty() {
             let input = format!("*filter\n{}\nCOMMIT\n", changes.join("\n"));
-            let restore = format!("{}-restore", self.variant);
+            let restore = format!("{}-restore", self.variant.program);
             if let Err(cause) = command::run(&restore, &["-w", "--noflush"], &input).await {
                 return Some(self.blocked(config, name, cause.to_string(), &chains));
             }
@@ -92,15 +115,12 @@ impl Iptables {
         Some(FirewallState::Open { firewall: name.to_owned(), rules })
     }
 
-    /// Returns `iptables` or `ip6tables`.
-    fn plain_name(&self) -> &'static str {
-        self.variant.split('-').next().unwrap_or(self.variant)
-    }
-
+    /// Returns the blocked state, with the commands that would open `chains`.
     fn blocked(&self, config: &FirewallConfig, name: &str, cause: String, chains: &[&str]) -> FirewallState {
+        let program = plain_name(self.variant.family);
         let mut commands = Vec::new();
         for chain in chains {
-            commands.push(format!("{} -I {chain} {} -j ACCEPT", self.plain_name(), condition(config, chain)));
+            commands.push(format!("{program} -I {chain} {} -j ACCEPT", condition(config, chain)));
         }
         FirewallState::Blocked {
             firewall: name.to_owned(),

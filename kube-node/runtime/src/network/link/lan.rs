@@ -75,6 +75,7 @@ impl Lan {
         peer.attributes.push(LinkAttribute::NetNsFd(namespace.as_raw_fd()));
         let veth =
             vec![LinkInfo::Kind(InfoKind::Veth), LinkInfo::Data(InfoData::Veth(vec![InfoVeth::Peer(peer)]))];
+        // The inverted IP gives the bridge's port a MAC address that differs from the node's.
         let mut port = link(0, &port_name(ip), MTU, mac(!ip));
         port.attributes.extend([LinkAttribute::Controller(bridge), LinkAttribute::LinkInfo(veth)]);
         gateway.execute(vec![(CREATE, Message::NewLink(port))])?;
@@ -135,7 +136,8 @@ impl Lan {
     }
 }
 
-/// A restarted node keeps its MAC address, so that its neighbours' ARP caches stay valid.
+/// Derives a locally administered MAC address from an IP. A restarted node thus keeps its MAC address, and its
+/// neighbours' ARP caches stay valid.
 fn mac(ip: Ipv4Addr) -> [u8; 6] {
     let [a, b, c, d] = ip.octets();
     [0x02, 0x6b, a, b, c, d]

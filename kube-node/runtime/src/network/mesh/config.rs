@@ -127,7 +127,8 @@ impl MeshConfig {
         }
     }
 
-    /// WireGuard's probes need only the address that its interface has anyway.
+    /// Returns whether this node probes its paths. WireGuard always does, because its probes need only the address
+    /// that its interface has anyway.
     pub(super) fn is_probing(&self) -> bool {
         self.probes || self.mode == Mode::WireGuard
     }
@@ -162,7 +163,7 @@ impl MeshConfig {
     pub(super) fn families(&self) -> impl Iterator<Item = IpFamily> + use<> {
         let has_ipv6 =
             self.cluster_cidrs.is_empty() || !IpFamily::V6.filter_cidrs(&self.cluster_cidrs).is_empty();
-        IpFamily::BOTH.into_iter().take(if has_ipv6 { 2 } else { 1 })
+        IpFamily::BOTH.into_iter().filter(move |family| *family == IpFamily::V4 || has_ipv6)
     }
 
     /// Validates the configuration.
@@ -181,6 +182,7 @@ impl MeshConfig {
         if self.mode == Mode::WireGuard && self.state_dir.is_none() {
             return Err(Error::Invalid("state_dir: WireGuard needs a directory for its key".to_owned()));
         }
+        // The VXLAN header has 24 bits for the VNI (RFC 7348).
         if self.vni >= 1 << 24 {
             return Err(Error::Invalid(format!("vni: {} is not below 16777216", self.vni)));
         }
@@ -194,9 +196,12 @@ impl MeshConfig {
 }
 
 fn check_interface_name(field: &str, name: &str) -> Result<()> {
+    /// Linux's `IFNAMSIZ`, without the final NUL.
+    const MAX_NAME_BYTES: usize = 15;
+
     let has_valid_characters =
         name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.'));
-    if !(1..=15).contains(&name.len()) || !has_valid_characters {
+    if !(1..=MAX_NAME_BYTES).contains(&name.len()) || !has_valid_characters {
         return Err(Error::Invalid(format!("{field}: {name:?} is not a valid interface name")));
     }
     Ok(())

@@ -28,21 +28,36 @@ use crate::network::family::IpFamily;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest delay of a node's routes while many nodes change.
 const MAX_SYNC_PAUSE: Duration = Duration::from_secs(1);
+/// An arbitrary number that gives this watch another jitter than the other watches seeded with the node's name.
+const JITTER_SALT: u64 = 6;
 
 /// The fields of a Node that the mesh watches.
 #[derive(Clone, Debug, PartialEq)]
 struct WatchedNode {
-    /// The routing information per IP family.
-    peers: [Option<MeshPeer>; 2],
+    ipv4: Option<MeshPeer>,
+    ipv6: Option<MeshPeer>,
     published: Published,
 }
 
 impl WatchedNode {
     fn of(node: &Node) -> Self {
         Self {
-            peers: IpFamily::BOTH.map(|family| MeshPeer::from_node(node, family)),
+            ipv4: MeshPeer::from_node(node, IpFamily::V4),
+            ipv6: MeshPeer::from_node(node, IpFamily::V6),
             published: Published::of(node),
         }
+    }
+
+    /// Returns the node's routing information, if it has an IP and a pod CIDR in this IP family.
+    fn peer(&self, family: IpFamily) -> Option<&MeshPeer> {
+        match family {
+            IpFamily::V4 => self.ipv4.as_ref(),
+            IpFamily::V6 => self.ipv6.as_ref(),
+        }
+    }
+
+    fn peers(&self) -> impl Iterator<Item = &MeshPeer> {
+        IpFamily::BOTH.into_iter().filter_map(move |family| self.peer(family))
     }
 }
 
@@ -50,17 +65,32 @@ type NodesByName = BTreeMap<String, WatchedNode>;
 
 /// The outcome of the last sync of each IP family, with the results of the probes since then.
 #[derive(Default)]
-struct MeshState([SyncOutcome; 2]);
+struct MeshState {
+    ipv4: SyncOutcome,
+    ipv6: SyncOutcome,
+}
 
 impl MeshState {
+    fn outcomes(&self) -> [&SyncOutcome; 2] {
+        [&self.ipv4, &self.ipv6]
+    }
+
+    fn outcome_mut(&mut self, family: IpFamily) -> &mut SyncOutcome {
+        match family {
+            IpFamily::V4 => &mut self.ipv4,
+            IpFamily::V6 => &mut self.ipv6,
+        }
+    }
+
     fn probes(&self) -> Vec<Probe> {
-        self.0.iter().flat_map(|outcome| &outcome.plan.probes).cloned().collect()
+        self.outcomes().into_iter().flat_map(|outcome| &outcome.plan.probes).cloned().collect()
     }
 
     /// Records a round of probes, and returns whether the routes or the condition may have to change.
     fn record(&mut self, answered: &BTreeSet<IpAddr>) -> bool {
         let mut has_changed = false;
-        for SyncOutcome { plan, .. } in &mut self.0 {
+        for family in IpFamily::BOTH {
+            let plan = &mut self.outcome_mut(family).plan;
             for probe in &plan.probes {
                 let Some(health) = plan.health.get_mut(&probe.node) else { continue };
                 let before = health.verdict();
@@ -73,7 +103,7 @@ impl MeshState {
 
     /// Returns whether the state of any path is about to change.
     fn is_changing(&self) -> bool {
-        self.0.iter().any(|SyncOutcome { plan, .. }| {
+        self.outcomes().into_iter().any(|SyncOutcome { plan, .. }| {
             plan.probes.iter().any(|probe| {
                 plan.health.get(&probe.node).is_some_and(|health| health.is_changing(probe.path))
             })
@@ -154,9 +184,13 @@ impl Mesh {
         if self.config.mode == Mode::None {
             return self.disabled_loop().await;
         }
-        let source = Source::all::<Node>(self.client.clone(), seed_for(&self.config.node_name) ^ 6);
+
+        let source = Source::all::<Node>(self.client.clone(), seed_for(&self.config.node_name) ^ JITTER_SALT);
         let mut watched =
             WatchedMap::of(source, |node: &Node| Some(WatchedNode::of(node))).paced(MAX_SYNC_PAUSE);
+
+        // A round of probes outlives the syncs that leave its probes unchanged, so that frequent Node updates
+        // cannot keep it from finishing.
         let mut state = MeshState::default();
         let mut resync_at = Instant::now();
         let mut round = Box::pin(self.probe_round(&state));
@@ -182,12 +216,20 @@ impl Mesh {
         }
     }
 
+    /// Removes the routes, annotations and condition that an earlier mode has left.
     async fn disabled_loop(&self) {
         let mut state = MeshState::default();
         let mut is_unpublished = false;
         loop {
             let delay = self.sync_routes(&NodesByName::new(), &mut state).await;
-            is_unpublished = is_unpublished || self.patch_node(&removal_patch()).await.is_ok();
+            if !is_unpublished {
+                match self.patch_node(&removal_patch()).await {
+                    Ok(()) => is_unpublished = true,
+                    Err(error) => {
+                        tracing::debug!(%error, "failed to remove the pod network's state from the Node, retrying");
+                    }
+                }
+            }
             sleep(delay).await;
         }
     }
@@ -197,10 +239,16 @@ impl Mesh {
         probe::round(&self.config, state.probes(), delay)
     }
 
-    fn node_patch(&self, nodes: &NodesByName, MeshState(outcomes): &MeshState) -> Option<Value> {
+    /// Returns the patch that publishes `state` on the local Node, if one is due.
+    fn node_patch(&self, nodes: &NodesByName, state: &MeshState) -> Option<Value> {
+        let own = nodes.get(&self.config.node_name)?;
         // Wait for the kubelet's first status. New conditions are prepended, and scripts expect `Ready` to be the last.
-        let own = nodes.get(&self.config.node_name).filter(|own| own.peers.iter().any(Option::is_some))?;
+        if own.ipv4.is_none() && own.ipv6.is_none() {
+            return None;
+        }
+
         let current = &own.published;
+        let outcomes = state.outcomes();
         let mut public_key = outcomes.iter().find_map(|outcome| outcome.public_key);
         // A failed sync does not withdraw the key, which would end the sessions that still work.
         if public_key.is_none() && self.config.mode == Mode::WireGuard {
@@ -210,7 +258,7 @@ impl Mesh {
 
         let desired = Published {
             annotations: NodeAnnotations { mode, public_key },
-            condition: Condition::summarize(outcomes),
+            condition: Condition::summarize(&outcomes),
         };
         current.patch_to(&desired, Timestamp::now())
     }
@@ -239,8 +287,7 @@ impl Mesh {
 
     fn publish_node_ips(&self, nodes_by_name: &NodesByName) {
         let others = nodes_by_name.iter().filter(|(name, _)| **name != self.config.node_name);
-        let others: Vec<_> =
-            others.flat_map(|(_, node)| &node.peers).flatten().map(|peer| peer.address).collect();
+        let others: Vec<_> = others.flat_map(|(_, node)| node.peers()).map(|peer| peer.address).collect();
         self.others.send_if_modified(|current| {
             let changed = *current != others;
             *current = others;
@@ -249,11 +296,11 @@ impl Mesh {
     }
 
     /// Syncs the routes for the given nodes, and returns the delay until the next sync.
-    async fn sync_routes(&self, nodes: &NodesByName, MeshState(outcomes): &mut MeshState) -> Duration {
-        for (family, last) in self.config.families().zip(outcomes.iter_mut()) {
-            let peers = nodes
-                .iter()
-                .filter_map(|(name, node)| Some((name.clone(), node.peers[family as usize].clone()?)));
+    async fn sync_routes(&self, nodes: &NodesByName, state: &mut MeshState) -> Duration {
+        for family in self.config.families() {
+            let last = state.outcome_mut(family);
+            let peers =
+                nodes.iter().filter_map(|(name, node)| Some((name.clone(), node.peer(family)?.clone())));
             let synced = self.router.apply_family(family, peers.collect(), last.plan.health.clone()).await;
             // The last plan keeps the probes going, and with them the health of the paths.
             let outcome = synced.unwrap_or_else(|error| SyncOutcome {
@@ -265,8 +312,9 @@ impl Mesh {
             log_problems(&outcome, last);
             *last = outcome;
         }
+
         self.ready.send_replace(true);
-        if outcomes.iter().any(|outcome| outcome.failure.is_some()) {
+        if state.outcomes().iter().any(|outcome| outcome.failure.is_some()) {
             self.config.retry
         } else {
             self.config.audit

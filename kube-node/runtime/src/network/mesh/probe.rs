@@ -21,6 +21,9 @@ use crate::network::netlink::run_in_netns;
 
 /// The echo identifier, sequence number and payload, which a reply repeats.
 const ECHO_BODY: [u8; 12] = *b"km\0\0kubemesh";
+/// The position of the checksum in an ICMP message, after the type and the code and before the body.
+const CHECKSUM_FIELD: std::ops::Range<usize> = 2..4;
+const ECHO_BYTES: usize = CHECKSUM_FIELD.end + ECHO_BODY.len();
 /// The size of the socket buffers, in bytes. It holds a round to several thousand nodes.
 const BUFFER_SIZE: usize = 4 << 20;
 /// The ICMP and ICMPv6 message types.
@@ -44,7 +47,8 @@ pub(super) fn address(pod_cidr: IpNet, path: Path) -> IpAddr {
     if path == Path::Tunnel { pod_cidr.network() } else { pod_cidr.broadcast() }
 }
 
-/// Waits for `delay`, sends the probes, and returns the addresses that answer within the timeout.
+/// Waits for `delay`, sends the probes, and returns the addresses that answer within the timeout. Never
+/// completes if there are no probes.
 pub(super) async fn round(config: &MeshConfig, probes: Vec<Probe>, delay: Duration) -> BTreeSet<IpAddr> {
     if probes.is_empty() {
         return std::future::pending().await;
@@ -57,6 +61,8 @@ pub(super) async fn round(config: &MeshConfig, probes: Vec<Probe>, delay: Durati
         by_source.entry((probe.path, probe.from)).or_default().push(probe.to);
     }
     let pings = by_source.into_iter().map(|((_, from), targets)| ping(config, from, targets));
+
+    // The sleep keeps a round whose sockets fail at once from being repeated in a busy loop.
     let (answered, ()) = tokio::join!(join_all(pings), sleep(config.probe_timeout));
     answered.into_iter().flatten().collect()
 }
@@ -80,7 +86,8 @@ async fn ping(config: &MeshConfig, from: IpAddr, targets: Vec<IpAddr>) -> BTreeS
             }
         }
     };
-    let _expired = timeout(config.probe_timeout, receive).await;
+    // The timeout is the normal end. Whatever has not answered by then counts as lost.
+    let _ = timeout(config.probe_timeout, receive).await;
     answered
 }
 
@@ -123,17 +130,28 @@ fn open(address: IpAddr) -> io::Result<OwnedFd> {
 /// Builds an echo request. For ICMPv6, the kernel overwrites the checksum.
 fn request(from: IpAddr) -> Vec<u8> {
     let kind = if from.is_ipv4() { ECHO_REQUEST_V4 } else { ECHO_REQUEST_V6 };
-    let mut packet = [&[kind, 0, 0, 0][..], &ECHO_BODY[..]].concat();
 
-    // The Internet checksum of RFC 1071.
-    let sum: u32 = packet.chunks(2).map(|word| u32::from(u16::from_be_bytes([word[0], word[1]]))).sum();
-    let checksum = !((sum % 0xffff) as u16);
-    packet[2..4].copy_from_slice(&checksum.to_be_bytes());
+    // The code is zero, and so is the checksum while it is being computed.
+    let mut packet = vec![kind, 0, 0, 0];
+    packet.extend_from_slice(&ECHO_BODY);
+    let checksum = internet_checksum(&packet);
+    packet[CHECKSUM_FIELD].copy_from_slice(&checksum.to_be_bytes());
     packet
 }
 
-/// Returns whether a packet is the reply to a probe. An IPv4 socket also delivers the IP header.
+/// Computes the checksum of RFC 1071 for a packet of even length.
+fn internet_checksum(packet: &[u8]) -> u16 {
+    let (words, _) = packet.as_chunks::<2>();
+    let sum: u32 = words.iter().map(|word| u32::from(u16::from_be_bytes(*word))).sum();
+
+    // Ones' complement addition of 16-bit words is addition modulo 0xffff.
+    !((sum % 0xffff) as u16)
+}
+
+/// Returns whether a packet is the reply to a probe. It is matched from its end, because an IPv4 socket also
+/// delivers the IP header.
 fn is_reply(own: IpAddr, packet: &[u8]) -> bool {
-    let reply = if own.is_ipv4() { ECHO_REPLY_V4 } else { ECHO_REPLY_V6 };
-    packet.last_chunk::<16>().is_some_and(|icmp| icmp[0] == reply && icmp.ends_with(&ECHO_BODY))
+    let reply_kind = if own.is_ipv4() { ECHO_REPLY_V4 } else { ECHO_REPLY_V6 };
+    let Some([kind, _code, _, _, body @ ..]) = packet.last_chunk::<ECHO_BYTES>() else { return false };
+    *kind == reply_kind && *body == ECHO_BODY
 }

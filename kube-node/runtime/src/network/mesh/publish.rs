@@ -51,7 +51,7 @@ impl Condition {
 
     /// Summarizes the last sync of each IP family. Returns `None` if nothing is wrong so far, but a node has no
     /// verdict yet, as after a restart.
-    pub(super) fn summarize(outcomes: &[SyncOutcome]) -> Option<Self> {
+    pub(super) fn summarize(outcomes: &[&SyncOutcome]) -> Option<Self> {
         let mut failures: Vec<_> =
             outcomes.iter().filter_map(|outcome| outcome.failure.as_ref()).map(ToString::to_string).collect();
         // Both IP families often fail in the same way.
@@ -149,7 +149,7 @@ mod tests {
     fn with_unreachable(count: usize) -> Published {
         let mut outcome = SyncOutcome::default();
         outcome.plan.unreachable = (0..count).map(|number| format!("n{number}")).collect();
-        Published { condition: Condition::summarize(&[outcome]), ..Published::default() }
+        Published { condition: Condition::summarize(&[&outcome]), ..Published::default() }
     }
 
     #[test]

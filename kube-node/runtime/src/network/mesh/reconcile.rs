@@ -53,41 +53,55 @@ impl<'a> Reconciler<'a> {
         let result = RouteSyncResult { refused: plan.refused.clone(), ..RouteSyncResult::default() };
         let mut outcome = SyncOutcome { plan, result, ..SyncOutcome::default() };
         // If the tunnel fails, direct routes are still programmed.
-        let tunnel = self.sync_tunnel(peers, &mut outcome).unwrap_or_else(|error| {
-            outcome.failure = Some(error);
-            None
-        });
+        let tunnel = match self.sync_tunnel(peers, &mut outcome) {
+            Ok(tunnel) => tunnel,
+            Err(error) => {
+                outcome.failure = Some(error);
+                None
+            }
+        };
         if self.config.mode == Mode::WireGuard && tunnel.is_none() {
             // The routes of an earlier mode must go even though nothing replaces them.
             outcome.plan.entries.clear();
         }
+
         self.sync_entries(tunnel, &mut outcome)?;
         Ok(outcome)
     }
 
+    /// Reads the kernel's state that the plan depends on.
     fn observe(&self, peers: &MeshPeers, health: HealthByNode) -> Result<Observed> {
-        let (mtu, link) = match peers.get(&self.config.node_name) {
-            Some(own) => (self.kernel.mtu_at(own.address)?, self.kernel.link_at(own.address)?),
-            None => (None, None),
-        };
+        let mut mtu = ETHERNET_MTU;
+        let mut link = None;
+        if let Some(own) = peers.get(&self.config.node_name) {
+            mtu = self.kernel.mtu_at(own.address)?.unwrap_or(ETHERNET_MTU);
+            link = self.kernel.link_at(own.address)?;
+        }
+
         let vxlan = self.kernel.tunnel_index(&self.config.vxlan_name(self.family))?;
         let ranges = peers.values().flat_map(|peer| &peer.ranges).copied().collect();
         let (entries, foreign) = self.kernel.list_entries(vxlan, &ranges)?;
-        let filters_direct = peers.len() > 1
-            && NetnsSocket::open(self.config.host_netns.as_deref(), NetlinkSubsystem::Netfilter)
-                .is_ok_and(|socket| has_firewalld(&socket));
-        Ok(Observed { mtu: mtu.unwrap_or(ETHERNET_MTU), link, filters_direct, health, entries, foreign })
+
+        // The firewall matters only for the probes of other nodes, so a single node skips the query.
+        let filters_direct = peers.len() > 1 && self.is_firewalld_running();
+        Ok(Observed { mtu, link, filters_direct, health, entries, foreign })
+    }
+
+    /// Returns whether firewalld filters forwarded packets. If netfilter cannot be queried, it is assumed not to.
+    fn is_firewalld_running(&self) -> bool {
+        let socket = NetnsSocket::open(self.config.host_netns.as_deref(), NetlinkSubsystem::Netfilter);
+        socket.is_ok_and(|socket| has_firewalld(&socket))
     }
 
     fn plan(&self, peers: &MeshPeers, observed: &Observed) -> DesiredRoutes {
+        // Many nodes are on the same link, so each link's flags are read only once.
         let mut noarp_links = BTreeMap::new();
-        plan(self.config, peers, observed, |address| match self.kernel.reachability(address) {
-            NodeIpReachability::OnLink(link)
-                if *noarp_links.entry(link).or_insert_with(|| self.kernel.is_noarp(link)) =>
-            {
-                NodeIpReachability::PointToPoint(link)
-            }
-            reachability => reachability,
+        plan(self.config, peers, observed, |address| {
+            let reachability = self.kernel.reachability(address);
+            let NodeIpReachability::OnLink(link) = reachability else { return reachability };
+
+            let is_noarp = *noarp_links.entry(link).or_insert_with(|| self.kernel.is_noarp(link));
+            if is_noarp { NodeIpReachability::PointToPoint(link) } else { reachability }
         })
     }
 
@@ -99,17 +113,22 @@ impl<'a> Reconciler<'a> {
         if own.is_some() || self.config.mode != Mode::WireGuard {
             self.table.apply(self.config, self.family, rules(self.config, peers, &outcome.plan))?;
         }
+
+        // Both kinds of interface are reconciled, because an earlier mode may have left the other one.
         let desired = outcome.plan.tunnel.clone();
         let vxlan = desired.as_ref().filter(|tunnel| matches!(tunnel, TunnelDevice::Vxlan(_)));
-        let vxlan = self.kernel.reconcile_tunnel(&self.config.vxlan_name(self.family), vxlan)?;
-        match (own, &desired) {
-            (Some(own), Some(device @ TunnelDevice::WireGuard { .. })) => {
-                self.sync_wireguard(own, device, outcome)
-            }
-            _ => self.kernel.reconcile_tunnel(&self.config.wireguard_name(self.family), None).map(|_| vxlan),
+        let vxlan_index = self.kernel.reconcile_tunnel(&self.config.vxlan_name(self.family), vxlan)?;
+
+        if let Some(own) = own
+            && let Some(device @ TunnelDevice::WireGuard { .. }) = &desired
+        {
+            return self.sync_wireguard(own, device, outcome);
         }
+        self.kernel.reconcile_tunnel(&self.config.wireguard_name(self.family), None)?;
+        Ok(vxlan_index)
     }
 
+    /// Sets up the WireGuard interface with its key and its peers, and returns its index.
     fn sync_wireguard(
         &self,
         own: &MeshPeer,

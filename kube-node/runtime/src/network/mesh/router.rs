@@ -37,8 +37,23 @@ pub struct RouteSyncResult {
 #[derive(Clone, Debug)]
 pub struct Router {
     config: Arc<MeshConfig>,
-    /// The nftables table state for each IP family.
-    tables: Arc<[MeshNftTable; 2]>,
+    tables: Arc<NftTables>,
+}
+
+/// The state of the mesh's nftables table in each IP family.
+#[derive(Debug, Default)]
+struct NftTables {
+    ipv4: MeshNftTable,
+    ipv6: MeshNftTable,
+}
+
+impl NftTables {
+    fn get(&self, family: IpFamily) -> &MeshNftTable {
+        match family {
+            IpFamily::V4 => &self.ipv4,
+            IpFamily::V6 => &self.ipv6,
+        }
+    }
 }
 
 impl Router {
@@ -118,7 +133,7 @@ impl Router {
         task: impl FnOnce(&MeshConfig, &MeshNftTable) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let Self { config, tables } = self.clone();
-        let done = tokio::task::spawn_blocking(move || task(&config, &tables[family as usize])).await;
+        let done = tokio::task::spawn_blocking(move || task(&config, tables.get(family))).await;
         done.map_err(|error| Error::Failed(format!("update the routes between nodes: {error}")))?
     }
 

@@ -12,33 +12,57 @@ use super::{FirewallAction, FirewallState, command};
 pub(super) use zones::{Origin, ZoneRules};
 use zones::{Section, TRUSTED_ZONE};
 
-pub(super) async fn reconcile(prefix: &str, has_interfaces: bool, action: FirewallAction) -> FirewallState {
-    let zone = format!("--zone={TRUSTED_ZONE}");
-    let add = format!("--add-interface={prefix}+");
-    let remove = format!("--remove-interface={prefix}+");
+const FIREWALL_NAME: &str = "firewalld";
 
-    let is_open = match (action, has_interfaces) {
-        (FirewallAction::Open, false) => firewall_cmd(&[&zone, &add]).await.map(|_| true),
-        (FirewallAction::Close, true) if !is_permanent(&zone, prefix).await => {
-            firewall_cmd(&[&zone, &remove]).await.map(|_| false)
-        }
-        _ => Ok(has_interfaces),
-    };
-    let firewall = "firewalld".to_owned();
-    match is_open {
-        Ok(true) => FirewallState::Open { firewall, rules: "accepts the cluster's traffic".to_owned() },
-        closed => FirewallState::Blocked {
-            firewall,
-            can_open: true,
-            cause: closed.err().map_or_default(|error| error.to_string()),
-            remedy: format!("firewall-cmd --permanent {zone} {add} && firewall-cmd --reload"),
-        },
+/// Performs `action` for the interfaces whose names start with `prefix`, and returns firewalld's resulting state.
+/// `has_interfaces` tells whether its rules cover those interfaces already.
+pub(super) async fn reconcile(prefix: &str, has_interfaces: bool, action: FirewallAction) -> FirewallState {
+    match action {
+        FirewallAction::Open if !has_interfaces => trust_interfaces(prefix).await,
+        FirewallAction::Close if has_interfaces => distrust_interfaces(prefix).await,
+        _ if has_interfaces => open_state(),
+        _ => blocked_state(prefix, None),
     }
 }
 
-/// Returns whether the administrator has added the interfaces, since the cluster never does so permanently.
-async fn is_permanent(zone: &str, prefix: &str) -> bool {
-    firewall_cmd(&["--permanent", zone, &format!("--query-interface={prefix}+")]).await.is_ok()
+async fn trust_interfaces(prefix: &str) -> FirewallState {
+    let zone = format!("--zone={TRUSTED_ZONE}");
+    match firewall_cmd(&[&zone, &format!("--add-interface={prefix}+")]).await {
+        Ok(_) => open_state(),
+        Err(error) => blocked_state(prefix, Some(error)),
+    }
+}
+
+async fn distrust_interfaces(prefix: &str) -> FirewallState {
+    let zone = format!("--zone={TRUSTED_ZONE}");
+
+    // A permanent entry is the administrator's, since the cluster never adds one. The query fails if there is none.
+    let query = firewall_cmd(&["--permanent", &zone, &format!("--query-interface={prefix}+")]).await;
+    if query.is_ok() {
+        return open_state();
+    }
+
+    let removed = firewall_cmd(&[&zone, &format!("--remove-interface={prefix}+")]).await;
+    blocked_state(prefix, removed.err())
+}
+
+fn open_state() -> FirewallState {
+    FirewallState::Open {
+        firewall: FIREWALL_NAME.to_owned(),
+        rules: "accepts the cluster's traffic".to_owned(),
+    }
+}
+
+/// Returns the blocked state, with the error of the update if one has failed.
+fn blocked_state(prefix: &str, failure: Option<io::Error>) -> FirewallState {
+    FirewallState::Blocked {
+        firewall: FIREWALL_NAME.to_owned(),
+        can_open: true,
+        cause: failure.map_or_default(|error| error.to_string()),
+        remedy: format!(
+            "firewall-cmd --permanent --zone={TRUSTED_ZONE} --add-interface={prefix}+ && firewall-cmd --reload"
+        ),
+    }
 }
 
 /// Reads what the administrator's zones allow. Returns `None` if they leave the cluster nothing to restrict.

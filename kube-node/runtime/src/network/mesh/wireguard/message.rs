@@ -142,27 +142,50 @@ fn parse_allowed_ip(attributes: &[u8]) -> Option<IpNet> {
 }
 
 fn address_family(address: IpAddr) -> [u8; 2] {
-    if address.is_ipv4() { AF_INET } else { AF_INET6 }.to_ne_bytes()
+    let family = if address.is_ipv4() { AF_INET } else { AF_INET6 };
+    family.to_ne_bytes()
 }
 
-/// Encodes a `sockaddr_in`, which ends with padding, or a `sockaddr_in6`, with its flow label and scope.
+/// Encodes a `sockaddr_in` or a `sockaddr_in6`. Its port is in network byte order.
 fn sockaddr(endpoint: SocketAddr) -> Vec<u8> {
-    let (before, after) = if endpoint.is_ipv4() { (0, 8) } else { (4, 4) };
-    let head = [address_family(endpoint.ip()), endpoint.port().to_be_bytes()].concat();
-    [head, vec![0; before], octets(endpoint.ip()), vec![0; after]].concat()
+    let mut bytes = address_family(endpoint.ip()).to_vec();
+    bytes.extend(endpoint.port().to_be_bytes());
+
+    match endpoint.ip() {
+        IpAddr::V4(address) => {
+            bytes.extend(address.octets());
+            bytes.extend([0_u8; 8]); // sin_zero
+        }
+        IpAddr::V6(address) => {
+            bytes.extend([0_u8; 4]); // sin6_flowinfo
+            bytes.extend(address.octets());
+            bytes.extend([0_u8; 4]); // sin6_scope_id
+        }
+    }
+    bytes
 }
 
+/// Parses a `sockaddr_in` or a `sockaddr_in6`. Returns `None` if it is too short.
 fn parse_endpoint(sockaddr: &[u8]) -> Option<SocketAddr> {
-    let is_ipv4 = sockaddr.starts_with(&AF_INET.to_ne_bytes());
-    let address = parse_address(sockaddr.get(if is_ipv4 { 4..8 } else { 8..24 })?)?;
-    Some(SocketAddr::new(address, u16::from_be_bytes(*sockaddr.get(2..)?.first_chunk()?)))
+    let (family, rest) = sockaddr.split_first_chunk::<2>()?;
+    let (port, rest) = rest.split_first_chunk::<2>()?;
+
+    let address = if u16::from_ne_bytes(*family) == AF_INET {
+        IpAddr::from(*rest.first_chunk::<4>()?)
+    } else {
+        let (_flow_info, rest) = rest.split_first_chunk::<4>()?;
+        IpAddr::from(*rest.first_chunk::<16>()?)
+    };
+    Some(SocketAddr::new(address, u16::from_be_bytes(*port)))
 }
 
 /// Returns an attribute's value, which is empty if the attribute is missing.
 fn value(attributes: &[u8], kind: u16) -> &[u8] {
-    find_attribute(attributes, kind).unwrap_or_default().1
+    let (_attribute, value) = find_attribute(attributes, kind).unwrap_or_default();
+    value
 }
 
+/// Returns an attribute's value, if it has exactly `N` bytes.
 pub(super) fn array<const N: usize>(attributes: &[u8], kind: u16) -> Option<[u8; N]> {
     value(attributes, kind).try_into().ok()
 }
