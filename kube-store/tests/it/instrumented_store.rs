@@ -16,6 +16,8 @@ use tonic::transport::Channel;
 
 /// The key whose reads and writes hang forever.
 pub(crate) const STUCK_KEY: &str = "stuck";
+/// The lease whose TTL and keys cannot be read, as on a member that has lost its leader.
+pub(crate) const UNREADABLE_LEASE: i64 = 404;
 
 /// An in-memory store that hangs on requests for [`STUCK_KEY`], and counts the responses pulled from its watches.
 #[derive(Debug)]
@@ -68,6 +70,9 @@ impl Store for InstrumentedStore {
     }
 
     async fn lease(&self, request: LeaseRequest) -> Result<LeaseResponse> {
+        if matches!(request, LeaseRequest::TimeToLive { id: UNREADABLE_LEASE }) {
+            return Err(kube_store::Error::Unavailable { reason: "no leader".into() });
+        }
         self.inner.lease(request).await
     }
 

@@ -15,6 +15,8 @@ use tonic::transport::Channel;
 
 use kube_store::internal::wire::etcdserverpb as pb;
 
+use crate::instrumented_store::{InstrumentedStore, UNREADABLE_LEASE};
+
 pub(crate) async fn serve(server: EtcdServer) -> Channel {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
@@ -152,6 +154,35 @@ async fn lease_keep_alive_stream_outlives_jwt() {
     assert_eq!(put(&channel, &token).await, Err("etcdserver: invalid auth token".into()));
     send_keep_alive(&sender).await;
     assert_eq!(responses.message().await.unwrap().unwrap().ttl, 3600);
+}
+
+#[tokio::test]
+async fn lease_is_not_revoked_while_its_keys_cannot_be_authorized() {
+    let channel = serve(EtcdServer::with_config(Arc::new(InstrumentedStore::default()), config())).await;
+    let mut leases = pb::lease_client::LeaseClient::new(channel.clone());
+    leases.lease_grant(pb::LeaseGrantRequest { id: UNREADABLE_LEASE, ttl: 3600 }).await.unwrap();
+    enable_auth(channel.clone()).await;
+    let token = login(&channel).await.unwrap();
+
+    let revoked =
+        leases.lease_revoke(with_token(pb::LeaseRevokeRequest { id: UNREADABLE_LEASE }, &token)).await;
+
+    assert_eq!(revoked.map(drop).map_err(|status| status.code()), Err(tonic::Code::Unavailable));
+}
+
+#[tokio::test]
+async fn snapshot_fails_rather_than_omitting_a_lease() {
+    let channel = serve(EtcdServer::with_config(Arc::new(InstrumentedStore::default()), config())).await;
+    let mut leases = pb::lease_client::LeaseClient::new(channel.clone());
+    leases.lease_grant(pb::LeaseGrantRequest { id: UNREADABLE_LEASE, ttl: 3600 }).await.unwrap();
+
+    let mut maintenance = pb::maintenance_client::MaintenanceClient::new(channel);
+    let first_chunk = match maintenance.snapshot(pb::SnapshotRequest {}).await {
+        Ok(chunks) => chunks.into_inner().message().await,
+        Err(status) => Err(status),
+    };
+
+    assert_eq!(first_chunk.map(drop).map_err(|status| status.code()), Err(tonic::Code::Unavailable));
 }
 
 async fn login(channel: &Channel) -> Result<String, String> {
