@@ -21,7 +21,10 @@ impl IdRange {
 
     /// Maps an ID in the namespace to its host ID; returns `None` if it is out of range.
     pub fn map_to_host(self, id: u32) -> Option<u32> {
-        self.host_id.checked_add(id).filter(|_| id < self.length)
+        if id >= self.length {
+            return None;
+        }
+        self.host_id.checked_add(id)
     }
 }
 

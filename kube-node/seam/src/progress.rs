@@ -14,22 +14,33 @@ tokio::task_local! {
 
 /// The per-layer progress of an image pull or import. Clones share the same state.
 #[derive(Clone, Debug, Default)]
-pub struct Progress(Arc<Mutex<Vec<(LayerByteCounter, u64)>>>);
+pub struct Progress(Arc<Mutex<Vec<LayerProgress>>>);
+
+#[derive(Debug)]
+struct LayerProgress {
+    completed: LayerByteCounter,
+    size: u64,
+}
 
 impl Progress {
     /// Returns the completed and total bytes of the image layers that were not on the node yet; both are zero
     /// until the layers are known.
     #[must_use]
     pub fn bytes(&self) -> (u64, u64) {
-        let add = |(done, total): (u64, u64), (meter, size): &(LayerByteCounter, u64)| {
-            (done.saturating_add(meter.0.load(Ordering::Relaxed).min(*size)), total.saturating_add(*size))
-        };
-        self.0.lock().iter().fold((0, 0), add)
+        let mut completed: u64 = 0;
+        let mut total: u64 = 0;
+
+        // The sizes come from a registry's manifest, so their sum may overflow.
+        for layer in self.0.lock().iter() {
+            completed = completed.saturating_add(layer.completed.get().min(layer.size));
+            total = total.saturating_add(layer.size);
+        }
+        (completed, total)
     }
 
-    /// Adds a layer of `size` bytes.
-    pub fn add(&self, meter: LayerByteCounter, size: u64) {
-        self.0.lock().push((meter, size));
+    /// Adds a layer of `size` bytes, whose completed bytes `counter` counts.
+    pub fn add(&self, counter: LayerByteCounter, size: u64) {
+        self.0.lock().push(LayerProgress { completed: counter, size });
     }
 
     /// Forgets all layers.
@@ -39,7 +50,8 @@ impl Progress {
 
     /// Registers this progress with the current task's [`PullProgressObserver`], if there is one.
     pub fn register(&self) {
-        let _unobserved = OBSERVER.try_with(|observer| *observer.0.lock() = self.clone());
+        // The only error is that the task has no observer.
+        let _ = OBSERVER.try_with(|observer| *observer.0.lock() = self.clone());
     }
 }
 
@@ -68,6 +80,14 @@ impl LayerByteCounter {
     pub fn set(&self, bytes: u64) {
         self.0.store(bytes, Ordering::Relaxed);
     }
+
+    fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    fn add(&self, bytes: u64) {
+        self.0.fetch_add(bytes, Ordering::Relaxed);
+    }
 }
 
 /// A reader that counts the bytes read.
@@ -76,7 +96,10 @@ pub struct ByteCountingReader<R>(pub R, pub LayerByteCounter);
 
 impl<R: Read> Read for ByteCountingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.0.read(buffer).inspect(|n| _ = self.1.0.fetch_add(*n as u64, Ordering::Relaxed))
+        let Self(reader, counter) = self;
+        let count = reader.read(buffer)?;
+        counter.add(count as u64);
+        Ok(count)
     }
 }
 

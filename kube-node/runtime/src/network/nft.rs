@@ -28,6 +28,26 @@ pub(super) const IPV6: u8 = ProtocolFamily::Ipv6 as u8;
 const DATA_REGISTER: u32 = 1;
 const PORT_REGISTER: u32 = 2;
 
+// The hook numbers of `linux/netfilter.h`.
+const NF_INET_PRE_ROUTING: u32 = 0;
+const NF_INET_LOCAL_IN: u32 = 1;
+const NF_INET_FORWARD: u32 = 2;
+const NF_INET_LOCAL_OUT: u32 = 3;
+const NF_INET_POST_ROUTING: u32 = 4;
+
+// The standard chain priorities of `linux/netfilter_ipv4.h`.
+const NF_IP_PRI_NAT_DST: i32 = -100;
+const NF_IP_PRI_FILTER: i32 = 0;
+const NF_IP_PRI_NAT_SRC: i32 = 100;
+
+// The attribute types of a `meta` expression (`NFTA_META_*`).
+const META_DREG: u16 = 1;
+const META_KEY: u16 = 2;
+const META_SREG: u16 = 3;
+
+const IPPROTO_ICMP: u8 = 1;
+const IPPROTO_ICMPV6: u8 = 58;
+
 /// A netfilter hook with a chain type. Prerouting, output and postrouting chains do NAT, and the others filter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NetfilterHook {
@@ -56,16 +76,23 @@ impl NetfilterHook {
 
     /// Returns the hook's chain type, number and priority: DNAT runs early and SNAT last.
     pub(super) fn base_chain(self) -> BaseChainHook {
-        let (kind, number, priority) = match self {
-            Self::Prerouting => ("nat", 0, -100),
-            Self::Input => ("filter", 1, 0),
-            Self::Forward => ("filter", 2, 0),
-            Self::Output => ("nat", 3, -100),
-            Self::Postrouting => ("nat", 4, 100),
-            Self::PreroutingFilter => ("filter", 0, 0),
-            Self::PostroutingFilter => ("filter", 4, 0),
+        let number = match self {
+            Self::Prerouting | Self::PreroutingFilter => NF_INET_PRE_ROUTING,
+            Self::Input => NF_INET_LOCAL_IN,
+            Self::Forward => NF_INET_FORWARD,
+            Self::Output => NF_INET_LOCAL_OUT,
+            Self::Postrouting | Self::PostroutingFilter => NF_INET_POST_ROUTING,
         };
-        BaseChainHook { kind, number, priority }
+
+        match self {
+            Self::Prerouting | Self::Output => {
+                BaseChainHook { kind: "nat", number, priority: NF_IP_PRI_NAT_DST }
+            }
+            Self::Postrouting => BaseChainHook { kind: "nat", number, priority: NF_IP_PRI_NAT_SRC },
+            Self::Input | Self::Forward | Self::PreroutingFilter | Self::PostroutingFilter => {
+                BaseChainHook { kind: "filter", number, priority: NF_IP_PRI_FILTER }
+            }
+        }
     }
 }
 
@@ -84,7 +111,7 @@ fn encode(fill: impl FnOnce(&mut AttributeWriter<'_>)) -> Vec<u8> {
 
 fn match_meta(key: u32, operator: Comparison, value: &[u8]) -> NftExpressions {
     encode(|out| {
-        expr::numeric(out, "meta", &[(1, DATA_REGISTER), (2, key)]);
+        expr::numeric(out, "meta", &[(META_DREG, DATA_REGISTER), (META_KEY, key)]);
         expr::compare(out, DATA_REGISTER, operator, value);
     })
 }
@@ -153,7 +180,7 @@ pub(super) fn output_interface(name: &str) -> NftExpressions {
 
 /// Pads an interface name to `IFNAMSIZ`, since a shorter value matches as a prefix.
 fn padded_name(name: &str) -> Vec<u8> {
-    name.bytes().chain(std::iter::repeat(0)).take(16).collect()
+    name.bytes().chain(std::iter::repeat(0)).take(libc::IFNAMSIZ).collect()
 }
 
 /// Matches packets addressed to this host.
@@ -176,7 +203,7 @@ fn is_local(field: AddressField) -> NftExpressions {
 
 /// Matches ICMP or ICMPv6.
 pub(super) fn icmp(family: IpFamily) -> NftExpressions {
-    l4_protocol(if family == IpFamily::V4 { 1 } else { 58 })
+    l4_protocol(if family == IpFamily::V4 { IPPROTO_ICMP } else { IPPROTO_ICMPV6 })
 }
 
 /// Matches packets with the given L4 protocol.

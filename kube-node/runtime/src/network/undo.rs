@@ -39,7 +39,13 @@ impl HostNetworkChanges {
     /// Loads the recorded changes. A missing or corrupt file counts as no changes, since nothing is known to
     /// revert.
     fn read(state_dir: &Path) -> Self {
-        files::read_json(&record_path(state_dir)).ok().flatten().unwrap_or_default()
+        match files::read_json::<Self>(&record_path(state_dir)) {
+            Ok(changes) => changes.unwrap_or_default(),
+            Err(error) => {
+                tracing::debug!(%error, "failed to read the record of host changes, assuming that there are none");
+                Self::default()
+            }
+        }
     }
 
     /// Records the host's settings before they are changed. Also removes the routes of former pod CIDRs,

@@ -28,11 +28,30 @@ impl LogStream {
     }
 }
 
+/// The tag of a log entry, which says whether its line ends with it.
+#[derive(Clone, Copy, Debug)]
+enum LogTag {
+    Partial,
+    Full,
+}
+
+impl LogTag {
+    const fn letter(self) -> u8 {
+        match self {
+            Self::Partial => b'P',
+            Self::Full => b'F',
+        }
+    }
+}
+
+/// Appends one container's output to its log file.
 #[derive(Debug)]
 pub(super) struct CriLogWriter {
     path: PathBuf,
     file: File,
+    /// The maximum length of an entry's text, in bytes.
     limit: usize,
+    // The unfinished last line of each stream.
     stdout: Vec<u8>,
     stderr: Vec<u8>,
 }
@@ -91,7 +110,7 @@ impl CriLogWriter {
             return Ok(());
         }
         let mut out = Vec::new();
-        append_entry(&mut out, stream, b'P', &rest, now);
+        append_entry(&mut out, stream, LogTag::Partial, &rest, now);
         self.file.write_all(&out)
     }
 }
@@ -108,14 +127,15 @@ fn open(path: &Path) -> io::Result<File> {
 fn format_lines(out: &mut Vec<u8>, stream: LogStream, buffer: &[u8], limit: usize, now: Timestamp) -> usize {
     let mut used = 0;
     while let Some(rest) = buffer.get(used..) {
+        // The search goes one byte past the limit, so that a line of exactly that length is not split.
         let newline = rest.iter().take(limit + 1).position(|byte| *byte == b'\n');
         match newline {
             Some(at) => {
-                append_entry(out, stream, b'F', rest.get(..at).unwrap_or_default(), now);
+                append_entry(out, stream, LogTag::Full, rest.get(..at).unwrap_or_default(), now);
                 used += at + 1;
             }
             None if rest.len() > limit => {
-                append_entry(out, stream, b'P', rest.get(..limit).unwrap_or_default(), now);
+                append_entry(out, stream, LogTag::Partial, rest.get(..limit).unwrap_or_default(), now);
                 used += limit;
             }
             None => break,
@@ -124,9 +144,9 @@ fn format_lines(out: &mut Vec<u8>, stream: LogStream, buffer: &[u8], limit: usiz
     used
 }
 
-fn append_entry(out: &mut Vec<u8>, stream: LogStream, tag: u8, text: &[u8], now: Timestamp) {
+fn append_entry(out: &mut Vec<u8>, stream: LogStream, tag: LogTag, text: &[u8], now: Timestamp) {
     out.extend_from_slice(format!("{now:.9} {} ", stream.name()).as_bytes());
-    out.extend_from_slice(&[tag, b' ']);
+    out.extend_from_slice(&[tag.letter(), b' ']);
     out.extend_from_slice(text);
     out.push(b'\n');
 }

@@ -132,6 +132,7 @@ impl ShimServer {
         match token {
             PollToken::Listener => self.accept(),
             PollToken::Conn(id) => self.on_conn(id, flags),
+            // The event only wakes the loop, which reaps after every poll.
             PollToken::Exit => {}
             PollToken::Stdin(id) => {
                 if let Some(task) = self.tasks.get_mut(&id) {
@@ -142,6 +143,8 @@ impl ShimServer {
         }
     }
 
+    /// Accepts all waiting connections. After an error, the rest wait for the next poll. A connection that cannot
+    /// be set up is closed, which its client reports.
     fn accept(&mut self) {
         while let Ok((socket, _)) = self.listener.accept() {
             if let Ok(conn) = ShimConnection::new(socket) {
@@ -161,8 +164,12 @@ impl ShimServer {
         if flags.contains(PollFlags::OUT) {
             conn.flush();
         }
-        let peer_closed =
-            flags.intersects(PollFlags::IN | PollFlags::HUP | PollFlags::ERR) && conn.read_available();
+
+        let is_readable = flags.intersects(PollFlags::IN | PollFlags::HUP | PollFlags::ERR);
+        let peer_closed = is_readable && conn.read_available();
+
+        // The frames that arrived before the peer closed still count. The connection is looked up for each,
+        // because handling a frame borrows the whole server.
         while let Some((kind, payload)) = self.conns.get_mut(&id).and_then(ShimConnection::next_frame) {
             self.on_frame(id, kind, payload);
         }
@@ -189,9 +196,13 @@ impl ShimServer {
 
     fn on_stream_frame(&mut self, task: u64, conn: u64, frame: Frame) {
         let Some(task) = self.tasks.get_mut(&task) else { return };
-        if !task.conns.iter().any(|(id, streams)| *id == conn && (streams.stdin || task.tty)) {
+
+        // A client that has only asked for output sends nothing, unless it has a terminal to resize.
+        let accepts_input = task.conns.iter().any(|(id, streams)| *id == conn && (streams.stdin || task.tty));
+        if !accepts_input {
             return;
         }
+
         match frame {
             Frame::Stdin(data) => task.push_stdin(&data),
             Frame::StdinEof if !task.is_init || task.stdin_once => task.close_stdin(),

@@ -2,12 +2,7 @@
 
 use kube_netproxy_netlink::expr::{self, Comparison};
 
-use super::{DATA_REGISTER, NftExpressions, compare_masked, encode};
-
-// Attribute types (`NFTA_META_*`).
-const META_DREG: u16 = 1;
-const META_KEY: u16 = 2;
-const META_SREG: u16 = 3;
+use super::{DATA_REGISTER, META_DREG, META_KEY, META_SREG, NftExpressions, compare_masked, encode};
 
 pub(in crate::network) fn has_mark(bits: u32) -> NftExpressions {
     encode(|out| {

@@ -10,6 +10,15 @@ use crate::network::filter::{self, DesiredNftTable};
 use crate::network::lease::LeasedAddress;
 use crate::network::link::HostNetns;
 
+// A host-side veth's name is a prefix and a hash in hex, which must fit in the 15 bytes that Linux allows.
+const INTERFACE_PREFIX_CHARS: usize = 4;
+const INTERFACE_HASH_BYTES: usize = 5;
+
+/// A pod CIDR needs four addresses: those of the network, the gateway, one pod and the broadcast.
+const MIN_HOST_BITS: u8 = 2;
+/// The minimum MTU of an IPv6 link (RFC 8200, section 5).
+const IPV6_MTU: u32 = 1280;
+
 impl RoutedNetworkInner {
     /// Runs a blocking operation on the host's network namespace in tokio's blocking thread pool.
     pub(super) async fn on_host<T: Send + 'static>(
@@ -23,13 +32,13 @@ impl RoutedNetworkInner {
 
     /// Returns the name prefix of the host-side veths.
     fn interface_prefix(&self) -> String {
-        self.config.name.chars().take(4).collect()
+        self.config.name.chars().take(INTERFACE_PREFIX_CHARS).collect()
     }
 
     /// Returns a sandbox's host-side veth name. It is a hash of the sandbox ID, so it need not be stored.
     pub(super) fn host_interface(&self, sandbox: &str) -> String {
         let hash = Sha256::digest(sandbox.as_bytes());
-        self.interface_prefix() + &hex::encode(&hash[..5])
+        self.interface_prefix() + &hex::encode(&hash[..INTERFACE_HASH_BYTES])
     }
 
     /// Updates the nftables tables to match the pod CIDRs and leases.
@@ -45,8 +54,14 @@ impl RoutedNetworkInner {
                 host_ports: ports.collect(),
                 interface_prefix: self.interface_prefix(),
             };
-            let is_needed = !content.pod_cidrs.is_empty() || !content.host_ports.is_empty();
-            if state.applied.get(&family).map_or(is_needed, |applied| *applied != content) {
+
+            let is_outdated = match state.applied.get(&family) {
+                Some(applied) => *applied != content,
+                // An IP family that the node does not use gets no table.
+                None => !content.pod_cidrs.is_empty() || !content.host_ports.is_empty(),
+            };
+            if is_outdated {
+                // The table's contents count as unknown until the change has succeeded.
                 let before = state.applied.remove(&family);
                 let name = self.config.name.clone();
                 let desired = content.clone();
@@ -102,8 +117,7 @@ impl RoutedNetworkInner {
     }
 
     pub(super) fn validate_pod_cidr(&self, range: &IpNet) -> Result<()> {
-        const IPV6_MTU: u32 = 1280;
-        if range.max_prefix_len() - range.prefix_len() < 2 {
+        if range.max_prefix_len() - range.prefix_len() < MIN_HOST_BITS {
             return Err(Error::Invalid(format!("pod CIDR {range} has no room for a pod")));
         }
         if range.addr().is_ipv6() && self.config.mtu < IPV6_MTU {

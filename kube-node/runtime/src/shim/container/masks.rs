@@ -1,9 +1,9 @@
 //! Applies a container's masked and read-only paths.
 
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FileType, fstat, major, minor};
+use rustix::fs::{FileType, fstat, makedev};
 use rustix::mount::MountAttrFlags;
 
 use super::mounts::{self, MountOptions};
@@ -32,10 +32,21 @@ pub(super) fn empty_tmpfs() -> std::io::Result<OwnedFd> {
 /// Returns a detached bind mount of the host's `/dev/null`, because the container's may have been replaced.
 fn host_dev_null() -> std::io::Result<OwnedFd> {
     let tree = mounts::clone_tree(Path::new("/dev/null"), MountRecursion::Single)?;
-    let stat = fstat(&tree)?;
-    let is_null = FileType::from_raw_mode(stat.st_mode) == FileType::CharacterDevice
-        && (major(stat.st_rdev), minor(stat.st_rdev)) == (1, 3);
-    if is_null { Ok(tree) } else { Err(std::io::Error::other("the host's /dev/null is not the null device")) }
+    if !is_null_device(tree.as_fd())? {
+        return Err(std::io::Error::other("the host's /dev/null is not the null device"));
+    }
+    Ok(tree)
+}
+
+/// Returns whether an open file is the null device, under whatever path.
+pub(super) fn is_null_device(file: BorrowedFd<'_>) -> std::io::Result<bool> {
+    // The numbers are fixed by the kernel's `devices.txt`.
+    const NULL_MAJOR: u32 = 1;
+    const NULL_MINOR: u32 = 3;
+
+    let stat = fstat(file)?;
+    let is_character_device = FileType::from_raw_mode(stat.st_mode) == FileType::CharacterDevice;
+    Ok(is_character_device && stat.st_rdev == makedev(NULL_MAJOR, NULL_MINOR))
 }
 
 /// Bind-mounts each path onto itself, recursively read-only.

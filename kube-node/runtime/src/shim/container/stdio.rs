@@ -5,11 +5,12 @@ use std::io::{self, PipeReader, PipeWriter, pipe};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use kube_node_host::oci::Process;
-use rustix::fs::{FileType, Uid, fchown, fstat};
+use rustix::fs::{Uid, fchown};
 use rustix::process::{ioctl_tiocsctty, setsid};
 use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout, stdin};
 
 use super::channel::{StartupChannel, StartupMessage};
+use super::masks::is_null_device;
 use super::spawn::SpawnedProcess;
 use super::terminal::PtyPair;
 use super::{ErrorContext, Result, SetupError};
@@ -109,10 +110,10 @@ impl ChildStdio {
         let context = || "set standard streams".to_owned();
         match (self, terminal) {
             (Self::Pipes { stdin, stdout, stderr }, _) => {
-                dup_to_stdio([stdin.as_fd(), stdout.as_fd(), stderr.as_fd()], uid).during(context)
+                dup_to_stdio(stdin.as_fd(), stdout.as_fd(), stderr.as_fd(), uid).during(context)
             }
             (Self::Terminal, Some(PtyPair { master, slave })) => {
-                dup_to_stdio([slave.as_fd(); 3], uid).during(context)?;
+                dup_to_stdio(slave.as_fd(), slave.as_fd(), slave.as_fd(), uid).during(context)?;
                 channel.send(&StartupMessage::Terminal(master)).during(context)
             }
             (Self::Terminal, None) => Err(SetupError::NoTerminal),
@@ -120,15 +121,16 @@ impl ChildStdio {
     }
 }
 
-fn dup_to_stdio(streams: [BorrowedFd<'_>; 3], uid: u32) -> io::Result<()> {
-    let [stdin, stdout, stderr] = streams;
-    for stream in streams {
+fn dup_to_stdio(
+    stdin: BorrowedFd<'_>,
+    stdout: BorrowedFd<'_>,
+    stderr: BorrowedFd<'_>,
+    uid: u32,
+) -> io::Result<()> {
+    for stream in [stdin, stdout, stderr] {
         // Chown the streams, because processes reopen `/dev/stdout` and the like as their own user. Skip
         // `/dev/null`, which belongs to the host.
-        let stat = fstat(stream)?;
-        let is_null = FileType::from_raw_mode(stat.st_mode) == FileType::CharacterDevice
-            && stat.st_rdev == rustix::fs::makedev(1, 3);
-        if !is_null {
+        if !is_null_device(stream)? {
             fchown(stream, Some(Uid::from_raw(uid)), None)?;
         }
     }

@@ -11,6 +11,10 @@ use super::mounts;
 use super::resolve::{PathKind, RootDir};
 use crate::shim::sys::MountRecursion;
 
+// The device numbers of the pty multiplexer, from the kernel's `devices.txt`.
+const PTMX_MAJOR: u32 = 5;
+const PTMX_MINOR: u32 = 2;
+
 /// The master and slave ends of a pty.
 #[derive(Debug)]
 pub(super) struct PtyPair {
@@ -23,12 +27,16 @@ pub(super) fn open(root: BorrowedFd<'_>) -> io::Result<PtyPair> {
     let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
     let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_MAGICLINKS;
     let master = openat2(root, "dev/pts/ptmx", flags, Mode::empty(), resolve)?;
+
+    // The container's filesystem is untrusted, so another file may have that name.
     let stat = fstat(&master)?;
     let is_ptmx = FileType::from_raw_mode(stat.st_mode) == FileType::CharacterDevice
-        && (major(stat.st_rdev), minor(stat.st_rdev)) == (5, 2);
+        && major(stat.st_rdev) == PTMX_MAJOR
+        && minor(stat.st_rdev) == PTMX_MINOR;
     if !is_ptmx {
         return Err(io::Error::other("/dev/pts/ptmx is not a terminal"));
     }
+
     unlockpt(&master)?;
     // Open the slave through the master rather than by name, which could refer to another terminal.
     let slave = ioctl_tiocgptpeer(&master, OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC)?;
