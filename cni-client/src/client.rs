@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::cache::{CacheFile, CacheRecord};
 use crate::convert::convert_result;
-use crate::exec::{PluginInvocation, find_plugin};
+use crate::exec::{CniCommand, PluginInvocation, find_plugin};
 use crate::{AddResult, Attachment, Config, Error, NetworkList, Result};
 
 /// Runs CNI operations on network configuration lists.
@@ -69,7 +69,7 @@ impl Client {
             let run = PluginInvocation {
                 config: &self.config,
                 plugin: &plugin.kind,
-                command: "ADD",
+                command: CniCommand::Add,
                 attachment: Some(attachment),
             };
             let output = run.exec(&plugin.request(network, Some(attachment), result.as_ref())).await?;
@@ -125,7 +125,7 @@ impl Client {
         let previous = if network.is_version_at_least("0.4.0") { previous } else { None };
         for plugin in network.plugins.iter().rev() {
             let request = plugin.request(network, Some(attachment), previous);
-            self.run(&plugin.kind, "DEL", Some(attachment), &request).await?;
+            self.run(&plugin.kind, CniCommand::Del, Some(attachment), &request).await?;
         }
         Ok(())
     }
@@ -135,7 +135,7 @@ impl Client {
         let mut first_error = None;
         for plugin in network.plugins.iter().rev() {
             let request = plugin.request(network, Some(attachment), None);
-            if let Err(error) = self.run(&plugin.kind, "DEL", Some(attachment), &request).await {
+            if let Err(error) = self.run(&plugin.kind, CniCommand::Del, Some(attachment), &request).await {
                 first_error.get_or_insert(error);
             }
         }
@@ -174,7 +174,7 @@ impl Client {
 
         for plugin in &network.plugins {
             let request = plugin.request(&network, Some(&attachment), Some(&result));
-            self.run(&plugin.kind, "CHECK", Some(&attachment), &request).await?;
+            self.run(&plugin.kind, CniCommand::Check, Some(&attachment), &request).await?;
         }
         Ok(())
     }
@@ -190,7 +190,7 @@ impl Client {
         }
 
         for plugin in &network.plugins {
-            self.run(&plugin.kind, "STATUS", None, &plugin.request(network, None, None)).await?;
+            self.run(&plugin.kind, CniCommand::Status, None, &plugin.request(network, None, None)).await?;
         }
         Ok(())
     }
@@ -211,7 +211,7 @@ impl Client {
     /// # Errors
     /// [`Error::PluginMissing`] if the binary is not found, or [`Error::PluginBroken`] if its output is invalid.
     pub async fn version(&self, plugin: &str) -> Result<Vec<String>> {
-        let output = self.run(plugin, "VERSION", None, &json!({"cniVersion": "1.0.0"})).await?;
+        let output = self.run(plugin, CniCommand::Version, None, &json!({"cniVersion": "1.0.0"})).await?;
         let supported =
             output.get("supportedVersions").and_then(Value::as_array).cloned().unwrap_or_default();
         Ok(supported.iter().filter_map(Value::as_str).map(str::to_owned).collect())
@@ -220,7 +220,7 @@ impl Client {
     async fn run(
         &self,
         plugin: &str,
-        command: &'static str,
+        command: CniCommand,
         attachment: Option<&Attachment>,
         request: &Value,
     ) -> Result<Value> {

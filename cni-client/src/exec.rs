@@ -18,12 +18,42 @@ const MAX_OUTPUT_BYTES: u64 = 1 << 20;
 /// The maximum number of characters of that output that an error quotes.
 const MAX_EXCERPT_CHARS: usize = 500;
 
+/// An operation of the CNI specification.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum CniCommand {
+    Add,
+    Del,
+    Check,
+    Status,
+    Gc,
+    Version,
+}
+
+impl CniCommand {
+    /// Returns the value of `CNI_COMMAND`.
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Add => "ADD",
+            Self::Del => "DEL",
+            Self::Check => "CHECK",
+            Self::Status => "STATUS",
+            Self::Gc => "GC",
+            Self::Version => "VERSION",
+        }
+    }
+
+    /// Returns whether a plugin prints a result when this operation succeeds.
+    fn has_result(self) -> bool {
+        matches!(self, Self::Add | Self::Version)
+    }
+}
+
 /// One invocation of a CNI plugin binary.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PluginInvocation<'a> {
     pub(crate) config: &'a Config,
     pub(crate) plugin: &'a str,
-    pub(crate) command: &'static str,
+    pub(crate) command: CniCommand,
     pub(crate) attachment: Option<&'a Attachment>,
 }
 
@@ -39,7 +69,7 @@ impl PluginInvocation<'_> {
         let Ok(output) = tokio::time::timeout(timeout, communicate(child, request.to_string())).await else {
             return Err(Error::Deadline {
                 plugin: self.plugin.into(),
-                command: self.command,
+                command: self.command.as_str(),
                 after: timeout,
             });
         };
@@ -51,7 +81,7 @@ impl PluginInvocation<'_> {
     fn spawn(self, binary: &Path) -> std::io::Result<Child> {
         let search = std::env::join_paths(&self.config.plugin_dirs).unwrap_or_default();
         let mut command = Command::new(binary);
-        command.env("CNI_COMMAND", self.command).env("CNI_PATH", search);
+        command.env("CNI_COMMAND", self.command.as_str()).env("CNI_PATH", search);
         if let Some(attachment) = self.attachment {
             command
                 .env("CNI_CONTAINERID", &attachment.container_id)
@@ -71,7 +101,7 @@ impl PluginInvocation<'_> {
         }
         // Only `ADD` and `VERSION` return a result. Ignore the output of other commands, so that stray output
         // cannot keep an address from being released.
-        if !matches!(self.command, "ADD" | "VERSION") || output.stdout.iter().all(u8::is_ascii_whitespace) {
+        if !self.command.has_result() || output.stdout.iter().all(u8::is_ascii_whitespace) {
             return Ok(Value::Null);
         }
         serde_json::from_slice(&output.stdout)
@@ -93,11 +123,16 @@ impl PluginInvocation<'_> {
         };
         let separator = if error_result.details.is_empty() { "" } else { "; " };
         let message = format!("{}{separator}{}", error_result.msg, error_result.details);
-        Error::Plugin { plugin: self.plugin.into(), command: self.command, code: error_result.code, message }
+        Error::Plugin {
+            plugin: self.plugin.into(),
+            command: self.command.as_str(),
+            code: error_result.code,
+            message,
+        }
     }
 
     pub(crate) fn invalid_output(self, message: String) -> Error {
-        Error::PluginBroken { plugin: self.plugin.into(), command: self.command, message }
+        Error::PluginBroken { plugin: self.plugin.into(), command: self.command.as_str(), message }
     }
 }
 

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::Client;
 use crate::cache::{self, CacheFile, CacheRecord};
+use crate::exec::CniCommand;
 use crate::{Attachment, CachedAttachment, NetworkList, Result};
 
 impl Client {
@@ -91,7 +92,7 @@ impl Client {
             request["cni.dev/valid-attachments"] = valid.clone();
             request["cni.dev/attachments"] = valid.clone();
 
-            if let Err(error) = self.run(&plugin.kind, "GC", None, &request).await {
+            if let Err(error) = self.run(&plugin.kind, CniCommand::Gc, None, &request).await {
                 first_error.get_or_insert(error);
             }
         }

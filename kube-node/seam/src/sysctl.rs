@@ -57,17 +57,24 @@ pub fn normalize_sysctl(name: &str) -> String {
 /// other path.
 pub fn sysctl_file(name: &str) -> Option<PathBuf> {
     let path = swap_separators(name);
-    let is_valid_segment = |part: &str| !matches!(part, "" | "." | "..") && !part.contains('\0');
-    path.split('/').all(is_valid_segment).then(|| PathBuf::from("/proc/sys").join(path))
+    if !path.split('/').all(is_plain_file_name) {
+        return None;
+    }
+    Some(PathBuf::from("/proc/sys").join(path))
+}
+
+fn is_plain_file_name(segment: &str) -> bool {
+    !matches!(segment, "" | "." | "..") && !segment.contains('\0')
 }
 
 fn swap_separators(name: &str) -> String {
-    let swap_char = |c| match c {
-        '.' => '/',
-        '/' => '.',
-        c => c,
-    };
-    name.chars().map(swap_char).collect()
+    name.chars()
+        .map(|character| match character {
+            '.' => '/',
+            '/' => '.',
+            other => other,
+        })
+        .collect()
 }
 
 #[cfg(test)]

@@ -6,8 +6,8 @@
 use std::io::{Error, ErrorKind, Result};
 use std::os::fd::OwnedFd;
 
-/// Images leave this fraction of a disk's bytes and inodes free, up to the following amounts.
-const RESERVED_FRACTION: u64 = 20;
+/// Images leave one part in this many of a disk's bytes and inodes free, up to the following amounts.
+const RESERVE_DIVISOR: u64 = 20;
 const MAX_RESERVED_BYTES: u64 = 512 << 20;
 const MAX_RESERVED_INODES: u64 = 10_000;
 /// The bytes that are written between two checks.
@@ -22,6 +22,7 @@ pub(super) struct DiskSpaceGuard {
 impl DiskSpaceGuard {
     /// Watches the file system that `file` is on.
     pub(super) fn new(file: OwnedFd) -> Self {
+        // Starting with a full interval makes the first charge check the disk, however small it is.
         Self { file, unchecked_bytes: CHECK_INTERVAL_BYTES }
     }
 
@@ -61,7 +62,7 @@ struct DiskSpace {
 
 impl DiskSpace {
     fn check(&self, needed: u64) -> Result<()> {
-        let reserved = MAX_RESERVED_BYTES.min(self.total_bytes / RESERVED_FRACTION);
+        let reserved = MAX_RESERVED_BYTES.min(self.total_bytes / RESERVE_DIVISOR);
         if self.total_bytes > 0 && needed.saturating_add(reserved) > self.free_bytes {
             return Err(does_not_fit(format!(
                 "it needs at least {} MiB more, {} MiB are free, and images leave {} MiB",
@@ -71,7 +72,7 @@ impl DiskSpace {
             )));
         }
 
-        let reserved = MAX_RESERVED_INODES.min(self.total_inodes / RESERVED_FRACTION);
+        let reserved = MAX_RESERVED_INODES.min(self.total_inodes / RESERVE_DIVISOR);
         if self.free_inodes < reserved {
             return Err(does_not_fit(format!("it has too many files, and images leave {reserved} inodes")));
         }

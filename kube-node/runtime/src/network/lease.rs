@@ -63,11 +63,14 @@ impl IpAllocator {
                 }
             }
         }
-        let last = allocated
-            .keys()
-            .map(|address| (IpFamily::from_address(*address), ip_to_u128(*address)))
-            .collect();
-        Ok(Self { dir: dir.to_owned(), allocated, last_allocated: last })
+
+        // The order of allocation is not stored, so it continues after each family's highest address, which
+        // comes last in the map.
+        let mut last_allocated = BTreeMap::new();
+        for &address in allocated.keys() {
+            last_allocated.insert(IpFamily::from_address(address), ip_to_u128(address));
+        }
+        Ok(Self { dir: dir.to_owned(), allocated, last_allocated })
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (IpAddr, &PodIpLease)> {
@@ -117,10 +120,13 @@ impl IpAllocator {
         // The network and broadcast addresses are reserved, and the first host address is the gateway.
         let first = ip_to_u128(range.network()).checked_add(2)?;
         let last = ip_to_u128(range.broadcast()).checked_sub(1)?;
-        let next = self.last_allocated.get(&family).map_or(first, |last| last.saturating_add(1));
-        let after = if (first..=last).contains(&next) { next } else { first };
+
+        // The search starts after the previous allocation and wraps around. That allocation may have been the
+        // range's last address, or in a former pod CIDR.
+        let next = self.last_allocated.get(&family).map_or(first, |previous| previous.saturating_add(1));
+        let start = if (first..=last).contains(&next) { next } else { first };
         let mut candidates =
-            (after..=last).chain(first..after).filter_map(|number| family.address_from_u128(number));
+            (start..=last).chain(first..start).filter_map(|number| family.address_from_u128(number));
         candidates.find(|address| !self.allocated.contains_key(address))
     }
 

@@ -105,7 +105,9 @@ async fn insecure_handshake(uri: &Uri) -> io::Result<Stream> {
     stream.secure(host(uri), config).await
 }
 
+/// Returns whether a handshake has failed because the server refused it in TLS.
 fn is_tls_alert(error: io::Error) -> bool {
+    // The transport reports a failure to agree on a version or a cipher as `Unsupported`, without rustls' error.
     error.kind() == io::ErrorKind::Unsupported
         || matches!(error.downcast(), Ok(rustls::Error::AlertReceived(_)))
 }
