@@ -1,6 +1,7 @@
 //! Tests of pods that are deleted or terminal in the API server while their containers still run.
 
 use super::*;
+use crate::seam::{PodRef, SandboxConfig};
 
 const GPU: &str = "example.com/gpu";
 
@@ -33,6 +34,35 @@ async fn force_deleted_pod_holds_host_port_until_container_exits() {
     let times = [cluster.container_times("old").await.1, cluster.container_times("next").await.0];
     assert_eq!(times, [None, None], "the old one has not ended, and the next one not begun");
     assert_eq!(cluster.api.event_count("Waiting"), 1);
+    cluster.wait_for_pod("next", "ready", is_ready).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiting_pod_with_a_leftover_sandbox_is_no_orphan() {
+    let cluster = KubeletFixture::new();
+    cluster.runtime.script("old", Script { stop_takes: Duration::from_secs(2), ..Script::default() });
+    let config =
+        Config { relist: Duration::from_millis(100), files: PodFilesMode::Skip, ..Config::default() };
+    cluster.start_with(config, Vec::new());
+    let on_port = |name: &str| {
+        let ports = json!([{"containerPort": 80, "hostPort": 80}]);
+        pod(name, "Always", json!([{"name": "c", "image": name, "ports": ports}]))
+    };
+    cluster.api.put("pods", on_port("old"));
+    cluster.wait_for_pod("old", "ready", is_ready).await;
+    cluster.api.delete("old", 0);
+    cluster.api.put("pods", on_port("next"));
+    tokio::time::sleep(Duration::from_millis(200)).await;
+
+    let leftover = PodRef { namespace: "default".into(), name: "next".into(), uid: "uid-next".into() };
+    let sandbox = SandboxConfig { pod: leftover, ..SandboxConfig::default() };
+    cluster.runtime.run_sandbox(&sandbox).await.expect("a sandbox");
+    tokio::time::sleep(Duration::from_secs(1)).await;
+
+    let times = [cluster.container_times("old").await.1, cluster.container_times("next").await.0];
+    assert_eq!(times, [None, None], "the old one has not ended, and the next one not begun");
+    let sandboxes = cluster.runtime.sandboxes(&SandboxFilter::default()).await.expect("sandboxes");
+    assert!(sandboxes.iter().any(|sandbox| sandbox.pod.uid == "uid-next"));
     cluster.wait_for_pod("next", "ready", is_ready).await;
 }
 
