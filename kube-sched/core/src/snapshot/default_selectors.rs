@@ -9,8 +9,8 @@ use super::map::CowMap;
 use super::selector_index::SelectorIndex;
 use crate::pod::PodInfo;
 use crate::terms::{
-    HOSTNAME, LabelQuery, NamespacedLabel, NodeInclusionPolicy, SpreadConstraint, TallyKey, ZONE,
-    spread_query,
+    HOSTNAME, LabelQuery, NamespacedLabel, NodeInclusionPolicy, SpreadConstraint, TallyKey,
+    WhenUnsatisfiable, ZONE, spread_query,
 };
 
 /// The `maxSkew` of upstream's default constraints.
@@ -121,14 +121,14 @@ impl Snapshot {
     /// Returns the system default constraints, which spread the pods of one selector across hosts and zones.
     pub(crate) fn default_constraints(&self, pod: &PodInfo) -> Vec<SpreadConstraint> {
         let Some(query) = self.default_query(pod) else { return Vec::new() };
-        let itself = query.matches(pod.labels());
+        let self_match = query.matches(pod.labels());
         let query = spread_query(pod.namespace(), Some(query));
         let by_host = SpreadConstraint {
             query,
-            itself,
+            self_match,
             topology: HOSTNAME.into(),
             max_skew: DEFAULT_HOST_SKEW,
-            hard: false,
+            when_unsatisfiable: WhenUnsatisfiable::ScheduleAnyway,
             min_domains: 1,
             node_affinity: NodeInclusionPolicy::Honor,
             node_taints: NodeInclusionPolicy::Ignore,

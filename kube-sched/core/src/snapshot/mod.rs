@@ -51,7 +51,7 @@ use interner::Interner;
 use label_index::PodLabelIndex;
 pub(crate) use map::CowMap;
 use nodes::TaintSet;
-use tallies::TopologyDomainPodCounts;
+use tallies::{TallyRef, TopologyDomainPodCounts};
 
 pub(crate) use budgets::DisruptionBudget;
 pub(crate) use default_selectors::SelectingKind;
@@ -152,9 +152,8 @@ struct AssignedPod {
     node_name: Arc<str>,
     pod: Arc<PodInfo>,
     assumed: bool,
-    /// The IDs of the per-domain counters that the pod's affinity terms and spread constraints need, each
-    /// with the weight that the pod adds to it.
-    tally_refs: Arc<[(u32, i64)]>,
+    /// The per-domain counters that the pod's affinity terms and spread constraints need.
+    tally_refs: Arc<[TallyRef]>,
 }
 
 impl fmt::Debug for Snapshot {

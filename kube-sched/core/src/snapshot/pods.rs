@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{AssignedPod, NodeId, NodeView, Snapshot};
+use super::{AssignedPod, NodeId, NodeView, Snapshot, TallyRef};
 use crate::pod::PodInfo;
 use crate::resources::add_extended;
 
@@ -223,7 +223,7 @@ impl Snapshot {
         self.pods_by_key.insert(Arc::clone(&pod.key), AssignedPod { pod, assumed, ..old });
     }
 
-    fn acquire_tallies(&mut self, pod: &PodInfo) -> Arc<[(u32, i64)]> {
+    fn acquire_tallies(&mut self, pod: &PodInfo) -> Arc<[TallyRef]> {
         let defaults = self.default_tallies(pod);
         let own =
             pod.terms().into_iter().flat_map(|terms| &terms.tallies).map(|(key, weight)| (key, *weight));
@@ -233,7 +233,7 @@ impl Snapshot {
             // share one empty slice.
             return Arc::default();
         }
-        keys.map(|(key, weight)| (self.acquire_tally(key), weight)).collect()
+        keys.map(|(key, weight)| TallyRef { id: self.acquire_tally(key), weight }).collect()
     }
 
     fn unassign_pod(&mut self, assigned: &AssignedPod) {
@@ -242,8 +242,8 @@ impl Snapshot {
         self.tally_pod(*node, pod, tally_refs, -1);
         self.update_node_usage(*node, pod, -1);
         self.label_index.remove(*node, pod);
-        for (id, _) in tally_refs.iter() {
-            self.release_tally(*id);
+        for tally in tally_refs.iter() {
+            self.release_tally(tally.id);
         }
         self.free_if_empty(*node, node_name);
     }

@@ -40,9 +40,19 @@ pub(super) struct TopologyDomainPodCounts {
     namespace_selector_count: usize,
 }
 
+/// An assigned pod's reference to a counter that one of its terms or constraints needs.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct TallyRef {
+    pub(super) id: u32,
+    /// The amount that the pod adds in its node's domain. It is zero for a counter of matching pods, which counts by
+    /// labels instead.
+    pub(super) weight: i64,
+}
+
 /// Per-domain pod counts that can be looked up by node.
 #[derive(Debug, Clone)]
 pub(crate) struct TopologyPodCounts {
+    /// Each node's domain ID plus one; zero for a node without the topology key.
     slots: ChunkedCowVec<u32>,
     counts: ChunkedCowVec<i64>,
     total: i64,
@@ -108,10 +118,12 @@ impl WeightedDomainSums {
     /// Returns the sum in a node's domain; zero if the node lacks the topology key.
     #[inline]
     pub(crate) fn at(&self, node: NodeId) -> i64 {
-        let slot = (self.slots.at(node.index()) as usize).wrapping_sub(1);
+        // A slot is the domain ID plus one. The zero of a node without the key wraps to an index that is out of bounds,
+        // where both lookups give zero.
+        let domain = (self.slots.at(node.index()) as usize).wrapping_sub(1);
         match &self.sums {
-            DomainSumsRepr::Scaled(counts, factor) => counts.at(slot) * factor,
-            DomainSumsRepr::Added(sums) => sums.get(slot).copied().unwrap_or_default(),
+            DomainSumsRepr::Scaled(counts, factor) => counts.at(domain) * factor,
+            DomainSumsRepr::Added(sums) => sums.get(domain).copied().unwrap_or_default(),
         }
     }
 }
@@ -190,7 +202,7 @@ impl Snapshot {
         for (_, tally) in self.tallies.candidates(pod) {
             // Preferred terms of opposite signs may cancel out in the total, but not in each domain.
             let role = tally.key.role;
-            let is_empty = tally.total == 0 && role != TopologyCountKind::Inclined;
+            let is_empty = tally.total == 0 && role != TopologyCountKind::Preferred;
             if is_empty || role == TopologyCountKind::Matching {
                 continue;
             }
@@ -312,7 +324,7 @@ impl Snapshot {
 
     /// Adds a pod to the per-domain counters whose selectors match it, and adds the weights of its own terms
     /// to the counters in `own`. A negative `sign` subtracts instead.
-    pub(super) fn tally_pod(&mut self, node: NodeId, pod: &PodInfo, own: &[(u32, i64)], sign: i64) {
+    pub(super) fn tally_pod(&mut self, node: NodeId, pod: &PodInfo, own: &[TallyRef], sign: i64) {
         let matching: Vec<u32> = self
             .tallies
             .candidates(pod)
@@ -324,8 +336,8 @@ impl Snapshot {
         for id in matching {
             self.add_to_tally(id, node, sign);
         }
-        for (id, weight) in own.iter().filter(|(_, weight)| *weight != 0) {
-            self.add_to_tally(*id, node, weight * sign);
+        for tally in own.iter().filter(|tally| tally.weight != 0) {
+            self.add_to_tally(tally.id, node, tally.weight * sign);
         }
     }
 

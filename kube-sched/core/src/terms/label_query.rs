@@ -46,6 +46,15 @@ impl LabelRequirement {
     }
 }
 
+/// The field of a term or constraint that a list of label keys comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LabelKeysMode {
+    /// `matchLabelKeys`: other pods must have the pod's own values.
+    Match,
+    /// `mismatchLabelKeys`: other pods must not have the pod's own values.
+    Mismatch,
+}
+
 /// A normalized label selector: the same requirements compare equal in any order. The empty one matches everything.
 #[doc(alias = "LabelSelector")]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -79,17 +88,21 @@ impl LabelQuery {
         self
     }
 
-    /// Applies `matchLabelKeys` (if `same`) or `mismatchLabelKeys`: requires the pod's own values for `keys`,
-    /// or different values.
+    /// Adds a requirement for each of `keys` that is among the pod's own `labels`.
     ///
     /// The API server also merges these requirements into the selectors of new pods. A key that the selector
     /// already has is skipped, so a pod that was relabeled keeps the value it was created with.
-    pub(crate) fn with_keys(mut self, keys: &[String], labels: Option<&LabelMap>, same: bool) -> Self {
+    pub(crate) fn with_keys(
+        mut self,
+        keys: &[String],
+        labels: Option<&LabelMap>,
+        mode: LabelKeysMode,
+    ) -> Self {
         for key in keys {
             let Some(value) = labels.and_then(|labels| labels.get(key)) else { continue };
-            let has_key = self.0.iter().any(|requirement| match requirement {
-                LabelRequirement::In(other, _) => same && **other == **key,
-                LabelRequirement::NotIn(other, _) => !same && **other == **key,
+            let has_key = self.0.iter().any(|requirement| match (mode, requirement) {
+                (LabelKeysMode::Match, LabelRequirement::In(other, _))
+                | (LabelKeysMode::Mismatch, LabelRequirement::NotIn(other, _)) => **other == **key,
                 _ => false,
             });
             if has_key {
@@ -98,10 +111,9 @@ impl LabelQuery {
 
             let key = key.as_str().into();
             let values = vec![value.as_str().into()];
-            self.0.push(if same {
-                LabelRequirement::In(key, values)
-            } else {
-                LabelRequirement::NotIn(key, values)
+            self.0.push(match mode {
+                LabelKeysMode::Match => LabelRequirement::In(key, values),
+                LabelKeysMode::Mismatch => LabelRequirement::NotIn(key, values),
             });
         }
         self.normalize();
@@ -165,11 +177,11 @@ mod tests {
         let own = labels(json!({"rev": "7", "app": "web"}));
         let keys = ["rev".to_owned(), "absent".to_owned()];
         let base = query(json!({"matchLabels": {"app": "web"}})).unwrap();
-        let same = base.clone().with_keys(&keys, Some(&own), true);
+        let same = base.clone().with_keys(&keys, Some(&own), LabelKeysMode::Match);
         assert_eq!(Some(&same), query(json!({"matchLabels": {"app": "web", "rev": "7"}})).as_ref());
         let relabelled = labels(json!({"rev": "8", "app": "web"}));
-        assert_eq!(same.clone().with_keys(&keys, Some(&relabelled), true), same);
-        let other = base.with_keys(&keys, Some(&own), false);
+        assert_eq!(same.clone().with_keys(&keys, Some(&relabelled), LabelKeysMode::Match), same);
+        let other = base.with_keys(&keys, Some(&own), LabelKeysMode::Mismatch);
         assert!(other.matches(Some(&relabelled)) && !other.matches(Some(&own)));
     }
 }

@@ -5,12 +5,12 @@ mod label_query;
 mod pod_query;
 mod pod_terms;
 
-pub(crate) use label_query::LabelQuery;
-pub(crate) use pod_query::NamespacedLabel;
-pub(crate) use pod_query::{NamespacedPodSelector, PodQuery};
-pub(crate) use pod_terms::MAX_TERMS;
-pub(crate) use pod_terms::spread_query;
-pub(crate) use pod_terms::{NodeInclusionPolicy, PodTerms, SpreadConstraint, TallyKey, TopologyCountKind};
+pub(crate) use label_query::{LabelKeysMode, LabelQuery};
+pub(crate) use pod_query::{NamespacedLabel, NamespacedPodSelector, PodQuery};
+pub(crate) use pod_terms::{
+    MAX_TERMS, NodeInclusionPolicy, PodTerms, SpreadConstraint, TallyKey, TopologyCountKind,
+    WhenUnsatisfiable, spread_query,
+};
 
 /// The topology key for which each node is its own domain; no label can have this key.
 pub(crate) const PER_NODE: &str = "";

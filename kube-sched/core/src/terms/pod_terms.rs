@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{
     Affinity, Pod, PodAffinityTerm, PodSpec, TopologySpreadConstraint, WeightedPodAffinityTerm,
 };
 
-use super::{LabelQuery, NamespacedPodSelector, PER_NODE, PodQuery};
+use super::{LabelKeysMode, LabelQuery, NamespacedPodSelector, PER_NODE, PodQuery};
 
 /// The most pod affinity terms and spread constraints of one pod. The time to count their pods grows with the square
 /// of their number, and all other pods wait meanwhile.
@@ -18,11 +18,11 @@ pub(crate) enum TopologyCountKind {
     /// The number of pods that match the selector.
     Matching,
     /// The number of pods that have a required anti-affinity term with this selector.
-    Repelled,
+    RequiredAntiAffinity,
     /// The number of pods that have a required affinity term with this selector.
-    Attracted,
+    RequiredAffinity,
     /// The sum of the weights of pods' preferred terms with this selector; anti-affinity weights are negative.
-    Inclined,
+    Preferred,
 }
 
 /// Identifies a pod count that the snapshot keeps per topology domain, by pod selector, topology key and kind
@@ -84,6 +84,15 @@ impl NodeInclusionPolicy {
     }
 }
 
+/// The effect on a node that would violate a topology spread constraint.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WhenUnsatisfiable {
+    /// The node is rejected.
+    DoNotSchedule,
+    /// The node gets a lower score.
+    ScheduleAnyway,
+}
+
 /// A topology spread constraint.
 #[doc(alias = "TopologySpreadConstraint")]
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -91,13 +100,13 @@ pub(crate) struct SpreadConstraint {
     /// The query for the pods that count towards the skew.
     pub query: Arc<PodQuery>,
     /// Whether the constraint's selector matches its own pod.
-    pub itself: bool,
+    pub self_match: bool,
     /// The topology key: the node label whose values are the domains.
     pub topology: Arc<str>,
     /// The maximum difference in matching pods between a domain and the emptiest one.
     pub max_skew: i64,
-    /// Whether a violation rejects the node (`DoNotSchedule`) rather than lowering its score.
-    pub hard: bool,
+    /// Whether a violation rejects the node or lowers its score.
+    pub when_unsatisfiable: WhenUnsatisfiable,
     /// With fewer domains than this, the global minimum is treated as zero.
     pub min_domains: i64,
     /// The `nodeAffinityPolicy`: whether nodes ruled out by the pod's node selector and affinity count.
@@ -107,20 +116,23 @@ pub(crate) struct SpreadConstraint {
 }
 
 impl SpreadConstraint {
-    /// Parses a constraint on the pods in `namespace` that match `query`. `itself` tells whether the
+    /// Parses a constraint on the pods in `namespace` that match `query`. `self_match` tells whether the
     /// constraint's own pod matches.
     pub(crate) fn parse(
         constraint: &TopologySpreadConstraint,
         namespace: &str,
         query: Option<LabelQuery>,
-        itself: bool,
+        self_match: bool,
     ) -> Self {
         Self {
             query: spread_query(namespace, query),
-            itself,
+            self_match,
             topology: constraint.topology_key.as_str().into(),
             max_skew: constraint.max_skew.into(),
-            hard: constraint.when_unsatisfiable == "DoNotSchedule",
+            when_unsatisfiable: match constraint.when_unsatisfiable.as_str() {
+                "DoNotSchedule" => WhenUnsatisfiable::DoNotSchedule,
+                _ => WhenUnsatisfiable::ScheduleAnyway,
+            },
             min_domains: constraint.min_domains.unwrap_or(1).into(),
             node_affinity: NodeInclusionPolicy::parse(constraint.node_affinity_policy.as_deref())
                 .unwrap_or(NodeInclusionPolicy::Honor),
@@ -163,7 +175,7 @@ pub(crate) fn spread_query(namespace: &str, query: Option<LabelQuery>) -> Arc<Po
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct PodTerms {
     /// The query for pods that match all required affinity terms at once.
-    pub company: Option<Arc<PodQuery>>,
+    pub affinity_query: Option<Arc<PodQuery>>,
     /// The required pod affinity terms.
     pub affinity: Vec<AffinityTerm>,
     /// The required pod anti-affinity terms.
@@ -199,9 +211,9 @@ impl PodTerms {
 
     /// Returns the keys of the per-domain pod counts for checking required affinity, one for each term's
     /// topology key.
-    pub(crate) fn company_tallies(&self) -> impl Iterator<Item = TallyKey> {
+    pub(crate) fn affinity_tallies(&self) -> impl Iterator<Item = TallyKey> {
         self.affinity.iter().filter_map(|term| {
-            let query = Arc::clone(self.company.as_ref()?);
+            let query = Arc::clone(self.affinity_query.as_ref()?);
             Some(TallyKey { query, topology: Arc::clone(&term.topology), role: TopologyCountKind::Matching })
         })
     }
@@ -210,25 +222,27 @@ impl PodTerms {
         let labels = pod.metadata.labels.as_ref();
         let keys = constraint.match_label_keys.as_deref().unwrap_or_default();
         let query = LabelQuery::parse(constraint.label_selector.as_ref())
-            .map(|query| query.with_keys(keys, labels, true));
-        let itself = query.as_ref().is_some_and(|query| query.matches(labels));
-        self.spread.push(SpreadConstraint::parse(constraint, namespace_of(pod), query, itself));
+            .map(|query| query.with_keys(keys, labels, LabelKeysMode::Match));
+        let self_match = query.as_ref().is_some_and(|query| query.matches(labels));
+        self.spread.push(SpreadConstraint::parse(constraint, namespace_of(pod), query, self_match));
     }
 
+    /// Returns the counters that the pod keeps alive while it is assigned, each with the weight that it adds.
+    ///
+    /// A `Matching` counter has the weight zero, because the snapshot counts its pods by their labels. The pod holds it
+    /// only so that the next pod with the same terms need not count from scratch.
     fn required_tallies(&self) -> Vec<(TallyKey, i64)> {
-        let mut tallies: Vec<_> = self.company_tallies().map(|key| (key, 0)).collect();
-        tallies.extend(self.affinity.iter().map(|term| (term.tally(TopologyCountKind::Attracted), 1)));
+        let mut tallies: Vec<_> = self.affinity_tallies().map(|key| (key, 0)).collect();
+        for term in &self.affinity {
+            tallies.push((term.tally(TopologyCountKind::RequiredAffinity), 1));
+        }
         for term in &self.anti_affinity {
-            tallies.extend([
-                (term.tally(TopologyCountKind::Matching), 0),
-                (term.tally(TopologyCountKind::Repelled), 1),
-            ]);
+            tallies.push((term.tally(TopologyCountKind::Matching), 0));
+            tallies.push((term.tally(TopologyCountKind::RequiredAntiAffinity), 1));
         }
         for WeightedTerm { term, weight } in &self.preferred {
-            tallies.extend([
-                (term.tally(TopologyCountKind::Matching), 0),
-                (term.tally(TopologyCountKind::Inclined), *weight),
-            ]);
+            tallies.push((term.tally(TopologyCountKind::Matching), 0));
+            tallies.push((term.tally(TopologyCountKind::Preferred), *weight));
         }
         for constraint in &self.spread {
             tallies.extend(constraint.tallies().map(|key| (key, 0)));
@@ -280,7 +294,7 @@ fn parse_affinity(pod: &Pod, affinity: &Affinity) -> PodTerms {
             terms.affinity.iter().flat_map(|term| term.query.terms.iter().cloned()).collect();
         selectors.sort_unstable();
         selectors.dedup();
-        terms.company = Some(Arc::new(PodQuery { terms: selectors, only_staying: false }));
+        terms.affinity_query = Some(Arc::new(PodQuery { terms: selectors, only_staying: false }));
     }
     terms
 }
@@ -301,7 +315,8 @@ fn parse(pod: &Pod, term: &PodAffinityTerm) -> AffinityTerm {
     let match_keys = term.match_label_keys.as_deref().unwrap_or_default();
     let mismatch_keys = term.mismatch_label_keys.as_deref().unwrap_or_default();
     let query = LabelQuery::parse(term.label_selector.as_ref())
-        .map(|query| query.with_keys(match_keys, labels, true).with_keys(mismatch_keys, labels, false));
+        .map(|query| query.with_keys(match_keys, labels, LabelKeysMode::Match))
+        .map(|query| query.with_keys(mismatch_keys, labels, LabelKeysMode::Mismatch));
 
     // A term that names no namespace in either way means the pod's own.
     let mut namespaces: Vec<Arc<str>> =

@@ -7,9 +7,9 @@ use serde::Deserialize;
 use crate::field_error::FieldErrors;
 
 /// One point of a utilization-to-score function.
-#[derive(Debug, Clone, Copy, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::plugins) struct UtilizationShapePoint {
+pub(crate) struct UtilizationShapePoint {
     /// The utilization, as a percentage of capacity.
     #[serde(default)]
     pub(in crate::plugins) utilization: i64,

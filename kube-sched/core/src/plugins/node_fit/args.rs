@@ -107,10 +107,7 @@ impl ScoringStrategyArgs {
                     // `requestedToCapacityRatio` field.
                     errors.required("scoringStrategy.requestedToCapacityRatio", "");
                 }
-                let points = shape.unwrap_or_default().into_iter();
-                ScoringStrategy::RequestedToCapacityRatio(
-                    points.map(|point| (point.utilization, point.score)).collect(),
-                )
+                ScoringStrategy::RequestedToCapacityRatio(shape.unwrap_or_default())
             }
             (other, _) => {
                 errors.unsupported(

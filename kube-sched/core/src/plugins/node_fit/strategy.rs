@@ -3,6 +3,7 @@
 use serde::Deserialize;
 
 use crate::framework::{Cycle, MAX_NODE_SCORE, ResultDependencies};
+use crate::plugins::args::UtilizationShapePoint;
 use crate::plugins::dynamic_resources::ClassDevices;
 use crate::resources::Amounts;
 use crate::snapshot::NodeView;
@@ -41,9 +42,8 @@ pub(crate) enum ScoringStrategy {
     LeastAllocated,
     /// Prefers nodes with fewer free resources (bin packing).
     MostAllocated,
-    /// Scores by a function of utilization, given as (percent, score) points in ascending order of percent, with scores
-    /// from 0 to 10.
-    RequestedToCapacityRatio(Vec<(i64, i64)>),
+    /// Scores by a function of utilization, given as points in ascending order of utilization.
+    RequestedToCapacityRatio(Vec<UtilizationShapePoint>),
 }
 
 impl ScoringStrategy {
@@ -85,14 +85,23 @@ impl ScoringStrategy {
 }
 
 /// Evaluates a piecewise linear function, scaled from [`MAX_SHAPE_SCORE`] to [`MAX_NODE_SCORE`].
-pub(crate) fn interpolate(shape: &[(i64, i64)], at: i64) -> i64 {
-    let scale = |score: i64| score * (MAX_NODE_SCORE / MAX_SHAPE_SCORE);
-    let Some(next) = shape.iter().position(|(percent, _)| at <= *percent) else {
-        return shape.last().map_or(0, |(_, score)| scale(*score));
+/// The function is constant before its first point and after its last.
+pub(crate) fn interpolate(shape: &[UtilizationShapePoint], utilization: i64) -> i64 {
+    let Some(next) = shape.iter().position(|point| utilization <= point.utilization) else {
+        return shape.last().map_or(0, node_score);
     };
-    let (right, high) = shape[next];
-    let Some((left, low)) = next.checked_sub(1).map(|before| shape[before]) else { return scale(high) };
-    scale(low) + (scale(high) - scale(low)) * (at - left) / (right - left)
+    let right = &shape[next];
+    if next == 0 {
+        return node_score(right);
+    }
+
+    let left = &shape[next - 1];
+    let rise = node_score(right) - node_score(left);
+    node_score(left) + rise * (utilization - left.utilization) / (right.utilization - left.utilization)
+}
+
+fn node_score(point: &UtilizationShapePoint) -> i64 {
+    point.score * (MAX_NODE_SCORE / MAX_SHAPE_SCORE)
 }
 
 /// A scored resource and the pod's request for it, resolved once per pod.
@@ -100,8 +109,12 @@ pub(crate) enum ScoredResource<'a> {
     Cpu(i64),
     Memory(i64),
     Ephemeral(i64),
-    /// The devices count on nodes that do not advertise the resource.
-    Extended(&'a str, i64, Option<ClassDevices<'a>>),
+    Extended {
+        name: &'a str,
+        amount: i64,
+        /// The devices of the DeviceClass that provides the resource. They count on nodes that do not advertise it.
+        devices: Option<ClassDevices<'a>>,
+    },
 }
 
 impl<'a> ScoredResource<'a> {
@@ -115,7 +128,10 @@ impl<'a> ScoredResource<'a> {
             "ephemeral-storage" => Some(Self::Ephemeral(pod.requests.base.ephemeral_storage)),
             name => match pod.requests.get(name) {
                 0 => None,
-                amount => Some(Self::Extended(name, amount, ClassDevices::of_resource(cycle.snapshot, name))),
+                amount => {
+                    let devices = ClassDevices::of_resource(cycle.snapshot, name);
+                    Some(Self::Extended { name, amount, devices })
+                }
             },
         }
     }
@@ -126,7 +142,7 @@ impl<'a> ScoredResource<'a> {
             Self::Cpu(amount)
             | Self::Memory(amount)
             | Self::Ephemeral(amount)
-            | Self::Extended(_, amount, _) => amount,
+            | Self::Extended { amount, .. } => amount,
         }
     }
 
@@ -137,7 +153,7 @@ impl<'a> ScoredResource<'a> {
             Self::Cpu(_) => (total.milli_cpu, used.milli_cpu),
             Self::Memory(_) => (total.memory, used.memory),
             Self::Ephemeral(_) => (total.ephemeral_storage, node.requested().ephemeral_storage),
-            Self::Extended(name, _, devices) => {
+            Self::Extended { name, devices, .. } => {
                 let (advertised, used) = node.extended(name);
                 if advertised == 0
                     && let Some(devices) = devices
@@ -160,7 +176,7 @@ impl<'a> ScoredResource<'a> {
     where
         'a: 'r,
     {
-        if resources.any(|resource| matches!(resource, Self::Extended(_, _, Some(_)))) {
+        if resources.any(|resource| matches!(resource, Self::Extended { devices: Some(_), .. })) {
             ResultDependencies::Cluster
         } else {
             ResultDependencies::Node

@@ -27,8 +27,10 @@ impl Filter for InterPodAffinity {
         };
         filter.existing_anti_affinity_counts =
             cycle.snapshot.sum_existing_pod_terms(cycle.pod, |role| match role {
-                TopologyCountKind::Repelled => 1,
-                TopologyCountKind::Matching | TopologyCountKind::Attracted | TopologyCountKind::Inclined => 0,
+                TopologyCountKind::RequiredAntiAffinity => 1,
+                TopologyCountKind::Matching
+                | TopologyCountKind::RequiredAffinity
+                | TopologyCountKind::Preferred => 0,
             });
 
         if filter.affinity_counts.is_empty()
@@ -42,7 +44,7 @@ impl Filter for InterPodAffinity {
 }
 
 fn compile_pod_terms(cycle: &Cycle<'_>, terms: &PodTerms) -> PodAffinityFilter {
-    let affinity_counts: Vec<_> = terms.company_tallies().collect();
+    let affinity_counts: Vec<_> = terms.affinity_tallies().collect();
     let anti_affinity_keys: Vec<_> =
         terms.anti_affinity.iter().map(|term| term.tally(TopologyCountKind::Matching)).collect();
     // The snapshot keeps per-domain pod counts for these affinity terms only once a pod with the same terms
@@ -52,7 +54,7 @@ fn compile_pod_terms(cycle: &Cycle<'_>, terms: &PodTerms) -> PodAffinityFilter {
 
     let affinity_counts: Vec<_> = affinity_counts.iter().filter_map(|key| snapshot.counts(key)).collect();
     let is_first_in_group = affinity_counts.iter().all(|counts| counts.total() == 0)
-        && terms.company.as_ref().is_some_and(|query| snapshot.query_matches(query, cycle.pod));
+        && terms.affinity_query.as_ref().is_some_and(|query| snapshot.query_matches(query, cycle.pod));
     PodAffinityFilter {
         is_first_in_group,
         affinity_counts,

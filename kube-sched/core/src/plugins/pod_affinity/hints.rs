@@ -19,7 +19,7 @@ fn may_select(query: &PodQuery, pod: &PodInfo) -> bool {
 }
 
 fn matches_affinity(pod: &PodInfo, other: &PodInfo) -> bool {
-    let query = pod.terms().and_then(|terms| terms.company.as_ref());
+    let query = pod.terms().and_then(|terms| terms.affinity_query.as_ref());
     query.is_some_and(|query| may_select(query, other))
 }
 

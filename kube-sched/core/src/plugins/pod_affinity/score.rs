@@ -17,9 +17,10 @@ impl Score for InterPodAffinity {
 
         // The terms of existing pods that match the incoming one.
         let mut domain_scores = cycle.snapshot.sum_existing_pod_terms(cycle.pod, |role| match role {
-            TopologyCountKind::Attracted => self.hard_pod_affinity_weight,
-            TopologyCountKind::Inclined => 1,
-            TopologyCountKind::Matching | TopologyCountKind::Repelled => 0,
+            TopologyCountKind::RequiredAffinity => self.hard_pod_affinity_weight,
+            // These counts are weighted already.
+            TopologyCountKind::Preferred => 1,
+            TopologyCountKind::Matching | TopologyCountKind::RequiredAntiAffinity => 0,
         });
 
         // The incoming pod's own terms. The snapshot counts their matches only once a pod with them is assigned.

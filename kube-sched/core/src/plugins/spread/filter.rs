@@ -4,7 +4,10 @@ use super::PodTopologySpread;
 use super::inclusion::{DomainPodCounts, NodeInclusionPolicies};
 use crate::framework::{Cycle, Filter, NodeFilter, Reason, Status};
 use crate::snapshot::{NodeView, TopologyPodCounts};
-use crate::terms::SpreadConstraint;
+use crate::terms::{SpreadConstraint, WhenUnsatisfiable};
+
+/// The global minimum if no domain is eligible. It is so large that there can be no skew, and leaves room to add `maxSkew`.
+const MIN_COUNT_WITHOUT_DOMAINS: i64 = i32::MAX as i64;
 
 /// The maximum number of matching pods that a domain may have for the incoming pod to fit.
 struct MaxPodsPerDomain {
@@ -15,12 +18,12 @@ struct MaxPodsPerDomain {
 impl MaxPodsPerDomain {
     fn new(constraint: &SpreadConstraint, domain_counts: DomainPodCounts) -> Self {
         let DomainPodCounts { counts, min_count, domains } = domain_counts;
+        // With fewer domains than `minDomains`, the missing ones count as empty.
         let has_min_domains = i64::try_from(domains).unwrap_or(i64::MAX) >= constraint.min_domains;
-        // Without any eligible topology domain, there can be no skew.
-        let min_count = if has_min_domains { min_count.unwrap_or(i64::from(i32::MAX)) } else { 0 };
+        let min_count = if has_min_domains { min_count.unwrap_or(MIN_COUNT_WITHOUT_DOMAINS) } else { 0 };
 
         // A pod that matches its own selector adds one to the domain that it enters.
-        let incoming = i64::from(constraint.itself);
+        let incoming = i64::from(constraint.self_match);
         Self { counts, max_count: constraint.max_skew + min_count - incoming }
     }
 }
@@ -29,7 +32,7 @@ struct TopologySpreadFilter(Vec<MaxPodsPerDomain>);
 
 impl Filter for PodTopologySpread {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
-        let constraints = self.constraints(cycle, true)?;
+        let constraints = self.constraints(cycle, WhenUnsatisfiable::DoNotSchedule)?;
 
         // The snapshot counts a constraint's matches only once a pod with it is assigned. A copy counts the others.
         let keys: Vec<_> = constraints.list.iter().flat_map(SpreadConstraint::tallies).collect();

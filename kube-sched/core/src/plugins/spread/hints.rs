@@ -4,10 +4,11 @@ use super::PodTopologySpread;
 use crate::framework::{ClusterEvent, Hint, QueueingHints};
 use crate::node::NodeInfo;
 use crate::pod::PodInfo;
-use crate::terms::SpreadConstraint;
+use crate::terms::{SpreadConstraint, WhenUnsatisfiable};
 
 fn hard_constraints(pod: &PodInfo) -> impl Iterator<Item = &SpreadConstraint> {
-    pod.terms().into_iter().flat_map(|terms| &terms.spread).filter(|constraint| constraint.hard)
+    let constraints = pod.terms().into_iter().flat_map(|terms| &terms.spread);
+    constraints.filter(|constraint| constraint.when_unsatisfiable == WhenUnsatisfiable::DoNotSchedule)
 }
 
 /// Whether `other` may count towards one of the pod's `DoNotSchedule` constraints.

@@ -18,7 +18,7 @@ use crate::Error;
 use crate::field_error::FieldErrors;
 use crate::framework::{Cycle, Plugin, PluginArgs};
 use crate::plugins::args::{decode, errors_to_result};
-use crate::terms::SpreadConstraint;
+use crate::terms::{LabelKeysMode, SpreadConstraint, WhenUnsatisfiable};
 
 /// The source of default topology spread constraints, for pods that have none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -84,17 +84,16 @@ impl PodTopologySpread {
         Ok(Self { default_constraints, defaulting_type })
     }
 
-    /// Returns the pod's hard or soft constraints, using the default constraints if it has none of its own.
-    fn constraints<'a>(&self, cycle: &Cycle<'a>, hard: bool) -> Option<SpreadConstraints<'a>> {
+    /// Returns the pod's constraints with this `action`, using the default constraints if it has none of its own.
+    fn constraints<'a>(&self, cycle: &Cycle<'a>, action: WhenUnsatisfiable) -> Option<SpreadConstraints<'a>> {
         let own = cycle.pod.terms().map_or(&[][..], |terms| &terms.spread);
         let list = if own.is_empty() { Cow::Owned(self.defaults(cycle)) } else { Cow::Borrowed(own) };
 
         // Most pods have constraints of only one kind, which need no copy.
+        let has_action = |constraint: &SpreadConstraint| constraint.when_unsatisfiable == action;
         let list = match list {
-            Cow::Borrowed(list) if list.iter().all(|constraint| constraint.hard == hard) => {
-                Cow::Borrowed(list)
-            }
-            list => Cow::Owned(list.iter().filter(|constraint| constraint.hard == hard).cloned().collect()),
+            Cow::Borrowed(list) if list.iter().all(has_action) => Cow::Borrowed(list),
+            list => Cow::Owned(list.iter().filter(|constraint| has_action(constraint)).cloned().collect()),
         };
         if list.is_empty() {
             return None;
@@ -114,7 +113,7 @@ impl PodTopologySpread {
         let mut constraints = Vec::new();
         for constraint in &self.default_constraints {
             let keys = constraint.match_label_keys.as_deref().unwrap_or_default();
-            let query = query.clone().with_keys(keys, labels, true);
+            let query = query.clone().with_keys(keys, labels, LabelKeysMode::Match);
             let self_match = query.matches(labels);
             constraints.push(SpreadConstraint::parse(constraint, namespace, Some(query), self_match));
         }

@@ -4,7 +4,7 @@ use super::PodTopologySpread;
 use super::inclusion::{NodeInclusionPolicies, TopologyKeys};
 use crate::framework::{Cycle, MAX_NODE_SCORE, NodeScore, Score};
 use crate::snapshot::{NodeId, TopologyPodCounts};
-use crate::terms::{HOSTNAME, SpreadConstraint};
+use crate::terms::{HOSTNAME, SpreadConstraint, WhenUnsatisfiable};
 
 /// The scoring inputs of one constraint.
 struct ConstraintScoringInputs {
@@ -27,7 +27,9 @@ struct TopologySpreadScorer {
 
 impl Score for PodTopologySpread {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>, feasible: &[NodeId]) -> Option<Box<dyn NodeScore + 'a>> {
-        let constraints = self.constraints(cycle, false)?;
+        let constraints = self.constraints(cycle, WhenUnsatisfiable::ScheduleAnyway)?;
+
+        // The snapshot counts a constraint's matches only once a pod with it is assigned. A copy counts the others.
         let keys: Vec<_> = constraints.list.iter().flat_map(SpreadConstraint::tallies).collect();
         let fork = cycle.snapshot.fork_with_tallies(&keys);
         let snapshot = fork.as_ref().unwrap_or(cycle.snapshot);
@@ -70,6 +72,7 @@ fn count_domains(counts: &TopologyPodCounts, nodes: &[NodeId]) -> usize {
     domains.len()
 }
 
+/// Returns upstream's `topologyNormalizingWeight`. Adding 2 keeps the logarithm positive for any number of domains.
 #[expect(clippy::cast_precision_loss, reason = "numbers of nodes need no more than 52 bits")]
 fn topology_weight(domains: usize) -> f64 {
     (domains as f64 + 2.0).ln()
@@ -85,7 +88,11 @@ impl TopologySpreadScorer {
     fn raw_score(&self, node: NodeId) -> Option<i64> {
         let mut sum = 0.0;
         for ConstraintScoringInputs { membership, counts, weight, max_skew } in &self.list {
-            match membership.domain(node).and_then(|_| counts.at(node)) {
+            // Per-node counts exist even for a node without the hostname label, so `counts` alone cannot tell.
+            let has_topology_key = membership.domain(node).is_some();
+            let count = if has_topology_key { counts.at(node) } else { None };
+            match count {
+                // A larger `maxSkew` raises the cost of all nodes alike, which dilutes the differences between them.
                 Some(count) => sum += count as f64 * weight + (max_skew - 1) as f64,
                 None if self.allows_missing_keys => {}
                 None => return None,

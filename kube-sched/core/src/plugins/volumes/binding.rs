@@ -29,14 +29,18 @@ const REASON_PV_NOT_EXIST: &str = "node(s) unavailable due to one or more pvc(s)
 pub struct VolumeBinding {
     pub(super) timeout: Duration,
     /// The capacity scoring function, as points from utilization in percent to a score of 0 to 10.
-    pub(super) shape: Vec<(i64, i64)>,
+    pub(super) shape: Vec<UtilizationShapePoint>,
 }
 
 impl Default for VolumeBinding {
     /// Upstream's defaults: a bind timeout of ten minutes, and a preference for the node with the most free
     /// capacity.
     fn default() -> Self {
-        Self { timeout: Duration::from_secs(600), shape: vec![(0, 10), (100, 0)] }
+        let shape = vec![
+            UtilizationShapePoint { utilization: 0, score: 10 },
+            UtilizationShapePoint { utilization: 100, score: 0 },
+        ];
+        Self { timeout: Duration::from_secs(600), shape }
     }
 }
 
@@ -64,7 +68,7 @@ impl VolumeBinding {
             && !shape.is_empty()
         {
             check_shape("shape", &shape, &mut errors);
-            plugin.shape = shape.iter().map(|point| (point.utilization, point.score)).collect();
+            plugin.shape = shape;
         }
 
         errors_to_result(Self::NAME, errors)?;

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use super::VolumeBinding;
 use super::binding::PodVolumeClaims;
 use crate::framework::{Cycle, NodeScore, Score};
+use crate::plugins::args::UtilizationShapePoint;
 use crate::plugins::node_fit::interpolate;
 use crate::resources::value;
 use crate::selector::labels_match;
@@ -14,7 +15,7 @@ use crate::snapshot::{NodeId, NodeView, Snapshot};
 struct StorageCapacityScorer<'a> {
     snapshot: &'a Snapshot,
     claims: PodVolumeClaims<'a>,
-    shape: &'a [(i64, i64)],
+    shape: &'a [UtilizationShapePoint],
 }
 
 /// The bytes that a pod requests of one StorageClass, and those that the node offers.
