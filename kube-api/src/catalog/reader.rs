@@ -115,8 +115,15 @@ impl ApiStateReader {
     /// Generates a five-character `generateName` suffix. The alphabet has no vowels, so that it cannot spell words.
     pub(crate) fn suffix(&self) -> String {
         const ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
+        const LENGTH: usize = 5;
+
         let mut random = self.random.lock();
-        (0..5).filter_map(|_| ALPHABET.get(random.usize(..ALPHABET.len())).map(|b| char::from(*b))).collect()
+        let mut suffix = String::with_capacity(LENGTH);
+        for _ in 0..LENGTH {
+            let index = random.usize(..ALPHABET.len());
+            suffix.push(char::from(ALPHABET[index]));
+        }
+        suffix
     }
 
     /// Returns a random number below `bound`.
@@ -127,6 +134,8 @@ impl ApiStateReader {
 
 /// Rejects field selectors on fields that the kind does not support.
 pub(crate) fn validate_field_selector(kind: &Kind, options: &ListOptions) -> Result<()> {
+    // A built-in kind without selectable fields of its own words the error differently, and accepts
+    // `metadata.namespace` whatever its scope.
     let has_default_fields = kind.fields.is_empty() && kind.open_api.as_deref().is_none();
 
     for requirement in &options.fields.requirements {

@@ -1,5 +1,6 @@
 //! The OpenAPI paths and operations of a kind.
 
+use http::StatusCode;
 use kube_api_kinds::kinds::{Kind, Subresource, schema_of_subresource};
 use kube_api_schema::Level;
 use kube_api_schema::schema;
@@ -25,23 +26,65 @@ const UNTYPED_PATCH_TYPES: &[&str] =
 /// The inputs for building one OpenAPI operation.
 struct OpenApiOperation {
     method: &'static str,
-    /// The first word of the `operationId`, such as `list` or `create`.
-    id_prefix: &'static str,
-    /// The value of `x-kubernetes-action`.
-    action: &'static str,
+    action: Action,
     parameters: &'static [QueryParameter],
     /// The media types and the definition name of the request body.
     body: Option<(&'static [&'static str], String)>,
-    /// The status code and description of each successful response.
-    responses: &'static [(&'static str, &'static str)],
     /// The definition name of the response body, or `None` for plain text.
     response_schema: Option<String>,
 }
 
-const OK: &[(&str, &str)] = &[("200", "OK")];
-const CREATED: &[(&str, &str)] = &[("200", "OK"), ("201", "Created")];
-const ACCEPTED: &[(&str, &str)] = &[("200", "OK"), ("201", "Created"), ("202", "Accepted")];
-const DELETED: &[(&str, &str)] = &[("200", "OK"), ("202", "Accepted")];
+/// What an operation does to its resource.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Action {
+    Get,
+    List,
+    Create,
+    Update,
+    Patch,
+    Delete,
+    DeleteCollection,
+    Connect,
+}
+
+impl Action {
+    /// Returns the value of `x-kubernetes-action`.
+    fn name(self) -> &'static str {
+        match self {
+            Self::Get => "get",
+            Self::List => "list",
+            Self::Create => "post",
+            Self::Update => "put",
+            Self::Patch => "patch",
+            Self::Delete => "delete",
+            Self::DeleteCollection => "deletecollection",
+            Self::Connect => "connect",
+        }
+    }
+
+    /// Returns the first word of the `operationId`.
+    fn id_prefix(self) -> &'static str {
+        match self {
+            Self::Get => "read",
+            Self::List => "list",
+            Self::Create => "create",
+            Self::Update => "replace",
+            Self::Patch => "patch",
+            Self::Delete | Self::DeleteCollection => "delete",
+            Self::Connect => "connect",
+        }
+    }
+
+    /// Returns the status codes of the successful responses.
+    fn success_codes(self) -> &'static [StatusCode] {
+        match self {
+            Self::Get | Self::List | Self::DeleteCollection | Self::Connect => &[StatusCode::OK],
+            Self::Create => &[StatusCode::OK, StatusCode::CREATED, StatusCode::ACCEPTED],
+            Self::Update | Self::Patch => &[StatusCode::OK, StatusCode::CREATED],
+            Self::Delete => &[StatusCode::OK, StatusCode::ACCEPTED],
+        }
+    }
+}
 
 /// Returns the definitions that a kind's operations reference.
 pub(super) fn definitions(level: Level, kind: &Kind) -> Vec<SchemaRef> {
@@ -92,7 +135,8 @@ pub(super) fn paths(spec_version: OpenApiVersion, kind: &Kind) -> Vec<(String, V
     }
     if kind.is_namespaced() {
         let all_namespaces_path = format!("{root}/{}", kind.plural);
-        let list = collection_operations(kind).into_iter().filter(|o| o.action == "list").collect();
+        let mut list = collection_operations(kind);
+        list.retain(|operation| operation.action == Action::List);
         paths.push(path_item(spec_version, kind, &all_namespaces_path, list));
     }
     let item = format!("{collection}/{{name}}");
@@ -132,8 +176,8 @@ fn operation_json(
     let mut value = json!({
         "operationId": operation_id(kind, path, subresource_name, operation),
         "tags": [format!("{}_{}", camel_case_group(&kind.group), kind.version)],
-        "description": format!("{} {}", operation.action, kind.kind),
-        "x-kubernetes-action": operation.action,
+        "description": format!("{} {}", operation.action.name(), kind.kind),
+        "x-kubernetes-action": operation.action.name(),
     });
     value["x-kubernetes-group-version-kind"] = match kind.subresource(subresource_name) {
         Some(subresource) => {
@@ -143,9 +187,10 @@ fn operation_json(
     };
 
     let mut responses = Map::new();
-    for &(code, description) in operation.responses {
+    for code in operation.action.success_codes() {
+        let description = code.canonical_reason().unwrap_or_default();
         let response = spec_version.response(description, operation.response_schema.as_deref());
-        responses.insert(code.to_owned(), response);
+        responses.insert(code.as_str().to_owned(), response);
     }
     responses.insert("401".to_owned(), json!({"description": "Unauthorized"}));
     value["responses"] = responses.into();
@@ -182,20 +227,19 @@ fn capitalize(word: &str) -> String {
 fn operation_id(kind: &Kind, path: &str, subresource: &str, operation: &OpenApiOperation) -> String {
     let scope = if path.contains("{namespace}") { "Namespaced" } else { "" };
     let all_namespaces = if kind.is_namespaced() && scope.is_empty() { "ForAllNamespaces" } else { "" };
-    let many = if operation.action == "deletecollection" { "Collection" } else { "" };
-    let id_prefix = operation.id_prefix;
+    let many = if operation.action == Action::DeleteCollection { "Collection" } else { "" };
+    let id_prefix = operation.action.id_prefix();
     let group = capitalize(&camel_case_group(&kind.group));
     let version = capitalize(&kind.version);
-    if operation.action == "connect" {
-        let kind = &kind.kind;
+    let subresource = capitalize(subresource);
+    let kind = &kind.kind;
+
+    // One path has several `connect` operations, which only their HTTP method tells apart.
+    if operation.action == Action::Connect {
         let method = capitalize(operation.method);
-        return format!("connect{group}{version}{method}{scope}{kind}{}", capitalize(subresource));
+        return format!("{id_prefix}{group}{version}{method}{scope}{kind}{subresource}");
     }
-    format!(
-        "{id_prefix}{group}{version}{many}{scope}{}{}{all_namespaces}",
-        kind.kind,
-        capitalize(subresource)
-    )
+    format!("{id_prefix}{group}{version}{many}{scope}{kind}{subresource}{all_namespaces}")
 }
 
 fn collection_operations(kind: &Kind) -> Vec<OpenApiOperation> {
@@ -203,11 +247,9 @@ fn collection_operations(kind: &Kind) -> Vec<OpenApiOperation> {
     if kind.has_verb("list") {
         operations.push(OpenApiOperation {
             method: "get",
-            id_prefix: "list",
-            action: "list",
+            action: Action::List,
             parameters: parameters::LIST,
             body: None,
-            responses: OK,
             response_schema: Some(list_name(kind)),
         });
     }
@@ -216,7 +258,7 @@ fn collection_operations(kind: &Kind) -> Vec<OpenApiOperation> {
     }
     if kind.has_verb("deletecollection") {
         let status = format!("{META}.Status");
-        operations.push(delete("deletecollection", parameters::DELETE_COLLECTION, OK, status));
+        operations.push(delete(Action::DeleteCollection, parameters::DELETE_COLLECTION, status));
     }
     operations
 }
@@ -224,28 +266,23 @@ fn collection_operations(kind: &Kind) -> Vec<OpenApiOperation> {
 fn create(name: &str) -> OpenApiOperation {
     OpenApiOperation {
         method: "post",
-        id_prefix: "create",
-        action: "post",
+        action: Action::Create,
         parameters: parameters::WRITE,
         body: Some((ANY_TYPE, name.to_owned())),
-        responses: ACCEPTED,
         response_schema: Some(name.to_owned()),
     }
 }
 
 fn delete(
-    action: &'static str,
+    action: Action,
     parameters: &'static [QueryParameter],
-    responses: &'static [(&'static str, &'static str)],
     response_schema: String,
 ) -> OpenApiOperation {
     OpenApiOperation {
         method: "delete",
-        id_prefix: "delete",
         action,
         parameters,
         body: Some((ANY_TYPE, format!("{META}.DeleteOptions"))),
-        responses,
         response_schema: Some(response_schema),
     }
 }
@@ -260,7 +297,7 @@ fn item_operations(kind: &Kind) -> Vec<OpenApiOperation> {
         let returns_object = kind.rules.lifecycle().returns_deleted;
         let response_schema =
             if returns_object { kind.schema.name.clone() } else { format!("{META}.Status") };
-        operations.push(delete("delete", parameters::DELETE, DELETED, response_schema));
+        operations.push(delete(Action::Delete, parameters::DELETE, response_schema));
     }
     operations
 }
@@ -292,29 +329,23 @@ fn operation_for_verb(verb: &str, name: &str, patches: &'static [&'static str]) 
     match verb {
         "get" => Some(OpenApiOperation {
             method: "get",
-            id_prefix: "read",
-            action: "get",
+            action: Action::Get,
             parameters: &[],
             body: None,
-            responses: OK,
             response_schema: Some(name.to_owned()),
         }),
         "update" => Some(OpenApiOperation {
             method: "put",
-            id_prefix: "replace",
-            action: "put",
+            action: Action::Update,
             parameters: parameters::WRITE,
             body: Some((ANY_TYPE, name.to_owned())),
-            responses: CREATED,
             response_schema: Some(name.to_owned()),
         }),
         "patch" => Some(OpenApiOperation {
             method: "patch",
-            id_prefix: "patch",
-            action: "patch",
+            action: Action::Patch,
             parameters: parameters::PATCH,
             body: Some((patches, format!("{META}.Patch"))),
-            responses: CREATED,
             response_schema: Some(name.to_owned()),
         }),
         _ => None,
@@ -332,11 +363,9 @@ fn connect(verb: &str) -> Option<OpenApiOperation> {
     };
     Some(OpenApiOperation {
         method,
-        id_prefix: "connect",
-        action: "connect",
+        action: Action::Connect,
         parameters: &[],
         body: None,
-        responses: OK,
         response_schema: None,
     })
 }

@@ -66,8 +66,7 @@ pub(super) async fn run(
         let actions = plan_actions(&desired, &existing.get(), &synced, is_first);
         let pause = pacer.pause_after(started.elapsed());
 
-        let writes = actions.iter().map(|(name, action)| apply_action(&registry, name, action));
-        let failed: HashSet<String> = join_all(writes).await.into_iter().flatten().collect();
+        let failed = apply_actions(&registry, &actions).await;
         synced.extend(desired.into_keys().filter(|name| !failed.contains(name)));
         // Only the first pass deletes obsolete `onstart` objects, so it is repeated until it succeeds.
         if failed.is_empty() {
@@ -146,6 +145,7 @@ fn plan_actions(
     for api_service in existing {
         let name = &api_service.name;
         let desired = desired.get(name);
+        // Only desired names are ever added to `synced`, so an obsolete object has its one sync in the first pass.
         let is_first_sync = if desired.is_some() { !synced.contains(name) } else { is_first };
         if let Some(action) = plan_for_existing(api_service, desired, is_first_sync) {
             actions.push((name.clone(), action));
@@ -176,6 +176,12 @@ fn plan_for_existing(
         return None;
     }
     Some(ApiServiceSyncAction::MarkAvailable)
+}
+
+/// Applies the actions concurrently, and returns the names of the `APIService`s whose action must be retried.
+async fn apply_actions(registry: &Registry, actions: &[(String, ApiServiceSyncAction)]) -> HashSet<String> {
+    let writes = actions.iter().map(|(name, action)| apply_action(registry, name, action));
+    join_all(writes).await.into_iter().flatten().collect()
 }
 
 /// Applies an action, and returns the `APIService` name if the action must be retried.

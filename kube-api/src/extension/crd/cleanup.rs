@@ -20,6 +20,15 @@ use crate::registry::{Registry, ResourceRequestContext};
 const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
 const MAX_BACKOFF: Duration = Duration::from_secs(8);
 
+/// The outcome of one cleanup attempt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Cleanup {
+    /// Nothing is left to do: the finalizer has been removed, or the CRD or the server is gone.
+    Finished,
+    /// Custom resources remain, or the attempt has failed.
+    Retry,
+}
+
 /// Starts deleting a CRD's custom resources in the background, unless that is already in progress.
 pub(super) fn spawn(
     registry: &Arc<Registry>,
@@ -40,7 +49,7 @@ pub(super) fn spawn(
     let registry = Arc::downgrade(registry);
     tokio::spawn(async move {
         let mut backoff = INITIAL_BACKOFF;
-        while let Some(false) = try_finalize(&registry, &crd, &uid, kind.as_ref()).await {
+        while try_finalize(&registry, &crd, &uid, kind.as_ref()).await == Cleanup::Retry {
             tokio::time::sleep(backoff).await;
             backoff = (backoff * 2).min(MAX_BACKOFF);
         }
@@ -74,30 +83,30 @@ fn without_converter(kind: &Arc<Kind>) -> Arc<Kind> {
     }
 }
 
-/// Makes one cleanup attempt and returns whether the cleanup is complete, or `None` if the registry was dropped.
+/// Makes one cleanup attempt, and logs its failure.
 async fn try_finalize(
     registry: &Weak<Registry>,
     crd: &ResourceRequestContext,
     uid: &str,
     kind: Option<&Arc<Kind>>,
-) -> Option<bool> {
-    let registry = registry.upgrade()?;
+) -> Cleanup {
+    let Some(registry) = registry.upgrade() else { return Cleanup::Finished };
     let cleaned = match is_still_terminating(&registry, crd, uid).await {
         Ok(true) => delete_instances(&registry, crd, kind).await,
-        Ok(false) => return Some(true),
+        Ok(false) => return Cleanup::Finished,
         Err(error) => Err(error),
     };
 
     match cleaned {
-        Ok(is_clean) => Some(is_clean),
-        Err(Error::NotFound(_)) => Some(true),
+        Ok(outcome) => outcome,
+        Err(Error::NotFound(_)) => Cleanup::Finished,
         Err(error) => {
             tracing::warn!(
                 name = crd.name,
                 %error,
                 "failed to delete custom resources of terminating CRD, will retry"
             );
-            Some(false)
+            Cleanup::Retry
         }
     }
 }
@@ -108,36 +117,38 @@ async fn is_still_terminating(registry: &Registry, crd: &ResourceRequestContext,
     Ok(meta(&stored, "uid") == uid && is_deleting(&stored))
 }
 
+/// Deletes all objects of `kind`, and removes the CRD's finalizer once none is left.
 async fn delete_instances(
     registry: &Registry,
     crd: &ResourceRequestContext,
     kind: Option<&Arc<Kind>>,
-) -> Result<bool> {
+) -> Result<Cleanup> {
     let Some(kind) = kind else {
-        return finish_cleanup(
-            registry,
-            crd,
-            ConditionState {
-                status: "False",
-                reason: "NeverEstablished",
-                message: "resource was never established",
-            },
-        )
-        .await;
+        let never_established = ConditionState {
+            status: "False",
+            reason: "NeverEstablished",
+            message: "resource was never established",
+        };
+        finish_cleanup(registry, crd, never_established).await?;
+        return Ok(Cleanup::Finished);
     };
+
     let all = ResourceRequestContext::new(kind, "", "", crd.user.clone());
     let everything = ListOptions::parse(&QueryParams::default(), false)?;
     // Skip admission, because the webhooks for custom resources are often deleted before the resources.
     let options = DeleteOptions { skip_admission: true, ..DeleteOptions::default() };
     let page = registry.list(&all, &everything).await?;
     registry.delete_collection(&all, &page, &options, None).await?;
+
+    // An object with finalizers outlasts its deletion, so only another list shows whether all are gone.
     if registry.list(&all, &everything).await?.entries.is_empty() {
         let completed = ConditionState {
             status: "False",
             reason: "InstanceDeletionCompleted",
             message: "removed all instances",
         };
-        return finish_cleanup(registry, crd, completed).await;
+        finish_cleanup(registry, crd, completed).await?;
+        return Ok(Cleanup::Finished);
     }
 
     let ongoing = ConditionState {
@@ -149,7 +160,7 @@ async fn delete_instances(
         conditions::set_condition(crd, "Terminating", ongoing, &registry.config.clock.rfc3339());
     })
     .await?;
-    Ok(false)
+    Ok(Cleanup::Retry)
 }
 
 /// Records the outcome in the `Terminating` condition and removes the cleanup finalizer.
@@ -157,7 +168,7 @@ async fn finish_cleanup(
     registry: &Registry,
     crd: &ResourceRequestContext,
     state: ConditionState<'_>,
-) -> Result<bool> {
+) -> Result<()> {
     let now = registry.config.clock.rfc3339();
     update_crd(registry, crd, |crd| {
         conditions::set_condition(crd, "Terminating", state, &now);
@@ -168,8 +179,7 @@ async fn finish_cleanup(
         let finalizers: Vec<String> = finalizers.map(str::to_owned).collect();
         set_meta(crd, "finalizers", finalizers);
     })
-    .await?;
-    Ok(true)
+    .await
 }
 
 /// Updates the status or the finalizers of a CRD.
@@ -218,7 +228,7 @@ mod tests {
         for name in ["d", "gone"] {
             let crd = ResourceRequestContext::new(&definitions, "", name, User::server());
             let done = try_finalize(&Arc::downgrade(&registry), &crd, "old", Some(&objects)).await;
-            assert_eq!(done, Some(true), "{name}");
+            assert_eq!(done, Cleanup::Finished, "{name}");
         }
         assert!(registry.find(&objects, "n", "a").await.unwrap().is_some());
     }

@@ -75,7 +75,7 @@ impl PeerSync {
     /// Renews this server's lease, and returns the addresses of the other live servers.
     async fn renew(&mut self, registry: &Registry) -> Result<Vec<SocketAddr>> {
         let own = self.own_address;
-        let name = format!("apiserver-{}", hex::encode(&Sha256::digest(own.to_string())[..13]));
+        let name = lease_name(own);
         let encode = |generation| encode_lease(&name, own, generation);
         let leases = hold_key(unencrypted_store(registry), PREFIX, &name, &mut self.lease, encode).await?;
         Ok(leases
@@ -122,6 +122,16 @@ fn is_served(catalog: &ServedApiCatalog, resource: &PeerResource) -> bool {
         || catalog.apis.find(&resource.group, &resource.version).is_some()
 }
 
+/// Returns the name of a server's lease. It is derived from the address, so a restarted server reuses its key.
+fn lease_name(address: SocketAddr) -> String {
+    /// Makes 26 hexadecimal digits, the length of the hash in an identity Lease's name.
+    const HASH_BYTES: usize = 13;
+
+    let hash = Sha256::digest(address.to_string());
+    format!("apiserver-{}", hex::encode(&hash[..HASH_BYTES]))
+}
+
+/// Encodes a lease value, which is an `Endpoints` object with the server's address and port.
 fn encode_lease(name: &str, address: SocketAddr, generation: i64) -> Vec<u8> {
     let object = json!({
         "kind": "Endpoints",

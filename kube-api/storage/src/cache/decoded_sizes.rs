@@ -11,8 +11,10 @@ use serde::de::IgnoredAny;
 use super::entry::CacheEntry;
 use crate::keys;
 
-/// The estimate for a field, a map entry or a string in a list. An object counts three times as much.
+/// The estimate for a field, a map entry or a string in a list.
 const FIELD_BYTES: usize = 64;
+/// The number of fields that a JSON object counts as, together with its first field.
+const OBJECT_WEIGHT: u8 = 3;
 /// How many times an object counts if the proxy, DNS and the ingress have it too, besides the controllers.
 const PROXY_COPIES: usize = 4;
 /// The keys of the lists whose items are large structs however few fields they set, and the estimate for an item.
@@ -98,7 +100,7 @@ pub fn decoded_size(kind: &Kind, json: &[u8]) -> u32 {
 /// Estimates the list items that their fields do not account for: large structs, and structs without any field. The
 /// first item of a list is left out, since the estimate for the fields of a whole object covers one.
 fn list_item_bytes(json: &[u8]) -> usize {
-    let mut total = count_empty_items(json) * 3 * FIELD_BYTES;
+    let mut total = count_empty_items(json) * usize::from(OBJECT_WEIGHT) * FIELD_BYTES;
     let mut scanned = 0;
     for key_end in memchr::memmem::find_iter(json, b"\":[{") {
         // These lists do not nest in a pod template, and skipping the nested ones keeps the time linear.
@@ -110,7 +112,8 @@ fn list_item_bytes(json: &[u8]) -> usize {
             continue;
         };
 
-        let mut lists = serde_json::Deserializer::from_slice(&rest[2..]).into_iter::<Vec<IgnoredAny>>();
+        let list = &rest[b"\":".len()..];
+        let mut lists = serde_json::Deserializer::from_slice(list).into_iter::<Vec<IgnoredAny>>();
         let Some(Ok(items)) = lists.next() else { break };
         total += items.len().saturating_sub(1) * item_bytes;
         scanned = key_end + lists.byte_offset();
@@ -153,7 +156,8 @@ fn count_fields(json: &[u8]) -> usize {
     for (bytes, following) in json.chunks(CHUNK).zip(following.chunks(CHUNK)) {
         let mut sum = 0_u8;
         for (byte, next) in bytes.iter().zip(following) {
-            let weight = u8::from(*byte == b',') + 3 * u8::from(*byte == b'{');
+            // Arithmetic takes the place of branches, so that the loop can be vectorized.
+            let weight = u8::from(*byte == b',') + OBJECT_WEIGHT * u8::from(*byte == b'{');
             sum += weight * u8::from(*next == b'"');
         }
         total += usize::from(sum);

@@ -55,13 +55,35 @@ impl Delta {
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
         let mut rest = &*self.operations;
         while let Some((header, tail)) = rest.split_first_chunk::<HEADER_BYTES>() {
-            let [literal_length, offset, copy_length] =
-                [0, 2, 4].map(|at| usize::from(u16::from_le_bytes([header[at], header[at + 1]])));
-            let (literal, tail) = tail.split_at(literal_length);
+            let header = OperationHeader::decode(header);
+            let (literal, tail) = tail.split_at(header.literal_length);
             out.extend_from_slice(literal);
-            out.extend_from_slice(&self.base.0[offset..][..copy_length]);
+            out.extend_from_slice(&self.base.0[header.copy_offset..][..header.copy_length]);
             rest = tail;
         }
+    }
+}
+
+/// The start of an operation, which its literal bytes follow. Each field is encoded as a little-endian `u16`.
+struct OperationHeader {
+    literal_length: usize,
+    copy_offset: usize,
+    copy_length: usize,
+}
+
+impl OperationHeader {
+    fn decode(bytes: &[u8; HEADER_BYTES]) -> Self {
+        Self {
+            literal_length: u16::from_le_bytes([bytes[0], bytes[1]]).into(),
+            copy_offset: u16::from_le_bytes([bytes[2], bytes[3]]).into(),
+            copy_length: u16::from_le_bytes([bytes[4], bytes[5]]).into(),
+        }
+    }
+
+    fn write(&self, out: &mut Vec<u8>) {
+        // The casts are lossless, because values and bases are within `COMPRESSED_SIZES`.
+        let fields = [self.literal_length as u16, self.copy_offset as u16, self.copy_length as u16];
+        out.extend_from_slice(fields.map(u16::to_le_bytes).as_flattened());
     }
 }
 
@@ -133,23 +155,26 @@ fn operations(base: &[u8], index: &[u16], mut value: &[u8]) -> Option<Vec<u8>> {
     let mut copied_until = 0;
     while !value.is_empty() {
         let room = limit.checked_sub(out.len() + HEADER_BYTES)?;
-        let (at, offset) = find_match(base, index, copied_until, value, room).unwrap_or((value.len(), 0));
-        if at > room {
+
+        // Without a match, the rest of the value is one literal, and nothing is copied.
+        let (literal_length, copy_offset) =
+            find_match(base, index, copied_until, value, room).unwrap_or((value.len(), 0));
+        if literal_length > room {
             return None;
         }
 
-        let (literal, rest) = value.split_at(at);
-        let length = common_prefix(&base[offset..], rest);
-        out.extend([at, offset, length].map(|number| (number as u16).to_le_bytes()).as_flattened());
+        let (literal, rest) = value.split_at(literal_length);
+        let copy_length = common_prefix(&base[copy_offset..], rest);
+        OperationHeader { literal_length, copy_offset, copy_length }.write(&mut out);
         out.extend_from_slice(literal);
-        value = &rest[length..];
-        copied_until = offset + length;
+        value = &rest[copy_length..];
+        copied_until = copy_offset + copy_length;
     }
     Some(out)
 }
 
 /// Finds the first position of `value`, up to `last`, from which at least eight bytes are also in the base.
-/// Returns it with their offset in the base.
+/// Returns it with their offset in the base. `aligned` is the offset at which the previous copy ended.
 fn find_match(
     base: &[u8],
     index: &[u16],
@@ -180,6 +205,7 @@ fn common_prefix(one: &[u8], other: &[u8]) -> usize {
     let mut at = 32 * blocks.take_while(|(one, other)| one == other).count();
     while let (Some(one), Some(other)) = (word_at(one, at), word_at(other, at)) {
         if one != other {
+            // The words are little-endian, so the lowest differing bit is in the first differing byte.
             return at + (one ^ other).trailing_zeros() as usize / 8;
         }
         at += 8;

@@ -9,10 +9,13 @@ use kube_api_kinds::kinds::Kind;
 
 use super::bookmarks::BookmarkRound;
 use super::broadcast_queue::{QueuedMessage, WatchQueueLimits};
-use super::change::ObjectChange;
+use super::change::{ObjectChange, WatchEventType};
 use super::filter::ObjectFilter;
 use super::memory_budget::CacheMemoryAccount;
 use super::watcher::{WatchChannel, WatchMessage};
+
+/// The number of new watcher groups that never triggers a cleanup, however few the last one kept.
+const CLEANUP_SLACK: usize = 64;
 
 /// Watchers with the same filter and bookmark setting, which share one queue.
 #[derive(Debug)]
@@ -52,6 +55,45 @@ impl Drop for WatcherGroup {
 pub(super) struct DispatchStats {
     pub(super) notified: usize,
     pub(super) terminated: usize,
+}
+
+/// Sends one change to watcher groups. Depending on its filter, a group sees the change as an addition, a
+/// modification or a deletion. Each of these messages is built and charged to the memory budget at most once.
+struct ChangeSender<'a> {
+    change: &'a ObjectChange,
+    memory: &'a Arc<CacheMemoryAccount>,
+    added: Option<QueuedMessage>,
+    modified: Option<QueuedMessage>,
+    deleted: Option<QueuedMessage>,
+    stats: DispatchStats,
+}
+
+impl<'a> ChangeSender<'a> {
+    fn new(change: &'a ObjectChange, memory: &'a Arc<CacheMemoryAccount>) -> Self {
+        Self { change, memory, added: None, modified: None, deleted: None, stats: DispatchStats::default() }
+    }
+
+    /// Sends the change to the groups that it concerns, and removes those of them that have no watchers left.
+    fn send_to(&mut self, groups: &mut Vec<WatcherGroup>) {
+        groups.retain(|group| {
+            let Some(event_type) = group.filter.event_type(self.change) else { return true };
+            let message = self.message(event_type);
+            group.send(message, &mut self.stats)
+        });
+    }
+
+    fn message(&mut self, event_type: WatchEventType) -> QueuedMessage {
+        let cached = match event_type {
+            WatchEventType::Added => &mut self.added,
+            WatchEventType::Modified => &mut self.modified,
+            WatchEventType::Deleted => &mut self.deleted,
+        };
+        let queued = cached.get_or_insert_with(|| {
+            let message = WatchMessage::Change(self.change.to_watch_event(event_type));
+            QueuedMessage { _charge: Some(self.memory.charge_queued(message.size())), message }
+        });
+        queued.clone()
+    }
 }
 
 /// Watcher groups, indexed by the value that their field selector requires for one field.
@@ -95,7 +137,7 @@ impl WatchDispatcher {
         limits: WatchQueueLimits,
     ) -> Arc<WatchChannel> {
         // Cleaning up only after the number of groups has doubled keeps its cost constant per group.
-        if self.created_since_cleanup > self.kept_at_cleanup + 64 {
+        if self.created_since_cleanup > self.kept_at_cleanup + CLEANUP_SLACK {
             self.retain(|group| group.readers() > 0);
         }
         let groups = self.bucket_for(&filter);
@@ -126,21 +168,9 @@ impl WatchDispatcher {
 
     /// Sends a change to all watchers whose filter it matches.
     pub(super) fn dispatch(&mut self, change: &ObjectChange) -> DispatchStats {
-        let mut stats = DispatchStats::default();
-        // A change is an addition, a modification or a deletion to a watcher. Each view is built at most once.
-        let mut views = [const { None::<QueuedMessage> }; 3];
-        let memory = &self.memory;
-        // Returns whether the group still has watchers.
-        let mut offer = |group: &WatcherGroup| {
-            let Some(view) = group.filter.event_type(change) else { return true };
-            let queued = views[view as usize].get_or_insert_with(|| {
-                let message = WatchMessage::Change(change.to_watch_event(view));
-                QueuedMessage { _charge: Some(memory.charge_queued(message.size())), message }
-            });
-            group.send(queued.clone(), &mut stats)
-        };
+        let mut sender = ChangeSender::new(change, &self.memory);
 
-        self.unindexed.retain(&mut offer);
+        sender.send_to(&mut self.unindexed);
         for WatcherGroupIndex { kind, field, groups } in &mut self.indexes {
             let now = change.entry.field(kind, field);
             // The watchers of the field's earlier value see the object leave.
@@ -148,13 +178,13 @@ impl WatchDispatcher {
                 && before != now
                 && let Some(groups) = groups.get_mut(before)
             {
-                groups.retain(&mut offer);
+                sender.send_to(groups);
             }
             if let Some(groups) = groups.get_mut(now) {
-                groups.retain(&mut offer);
+                sender.send_to(groups);
             }
         }
-        stats
+        sender.stats
     }
 
     /// Starts a round of bookmarks for the watchers that requested them, unless the last one is incomplete.

@@ -31,10 +31,20 @@ impl WatchCacheInner {
             self.state.lock().reset_to_totals(revision, kvs);
             return Ok(());
         }
-        let decoded = decode_all(&self.kind, kvs).await?.into_iter();
-        // Decoding a corrupt object again reports it.
-        let entries = decoded.filter_map(|entry| entry.map_or_else(|kv| self.decode_entry(kv), Some));
-        let entries: Vec<_> = entries.collect();
+
+        let decoded = decode_all(&self.kind, kvs).await?;
+        let mut entries = Vec::with_capacity(decoded.len());
+        for object in decoded {
+            let entry = match object {
+                Ok(entry) => Some(entry),
+                // The decoding tasks cannot report a corrupt object, so it is decoded again to log and count it.
+                Err(corrupt) => self.decode_entry(corrupt),
+            };
+            if let Some(entry) = entry {
+                entries.push(entry);
+            }
+        }
+
         self.state.lock().reset(revision, entries);
         Ok(())
     }

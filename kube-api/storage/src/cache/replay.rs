@@ -32,6 +32,14 @@ const FIELD_WATCH_COOLDOWN: Duration = Duration::from_secs(4);
 /// scans the revisions of all resources.
 const FULL_COOLDOWN_REVISIONS: f64 = 500_000.0;
 
+/// The resources that one replay may use.
+struct ReplayBudget {
+    /// The limit for the changes that are read from the store.
+    bytes: usize,
+    /// One of the [`MAX_FIELD_WATCH_REPLAYS`] permits, if the watch needs one.
+    permit: Option<OwnedSemaphorePermit>,
+}
+
 impl WatchCache {
     /// Starts a watch after a revision, replaying from the store any changes that the cache no longer holds.
     /// Fails with `Expired` if the watch might miss a change.
@@ -95,6 +103,7 @@ impl WatchCache {
     ) -> Option<CacheWatcher> {
         let precedes_list = after < self.0.state.lock().history.listed_at;
         let has_relisted = self.0.state.lock().list_count() > 1;
+        // The store may have been restored before a relist, so its earlier changes cannot be trusted then.
         let may_read = if precedes_list { !has_relisted } else { self.0.replay_bytes > 0 };
         if !may_read {
             return None;
@@ -140,27 +149,30 @@ impl WatchCache {
         Some(watcher)
     }
 
-    /// Returns the byte limit for replaying changes from the store, with a concurrency permit if one is
-    /// needed, or `None` if a relist is cheaper.
-    fn replay_budget(&self, filter: &ObjectFilter) -> Option<(usize, Option<OwnedSemaphorePermit>)> {
+    /// Returns the budget for replaying changes from the store, or `None` if a relist is cheaper.
+    fn replay_budget(&self, filter: &ObjectFilter) -> Option<ReplayBudget> {
         if self.0.replay_bytes == 0 {
             return None;
         }
 
-        let (held, history_bytes) = {
-            let state = self.0.state.lock();
-            (state.cached_bytes(), state.history.bytes)
-        };
-        if held == 0 || filter.exact_field().is_none() {
-            return Some((self.0.replay_bytes.max(held), None));
+        let state = self.0.state.lock();
+        let list_bytes = state.cached_bytes();
+        let history_bytes = state.history.bytes;
+        drop(state);
+
+        // Only the field index makes a relist cheap, and it needs cached objects and a field value. Any other
+        // watch may replay as many bytes as a full list has.
+        if list_bytes == 0 || filter.exact_field().is_none() {
+            return Some(ReplayBudget { bytes: self.0.replay_bytes.max(list_bytes), permit: None });
         }
+
         // A replay from the store reads more bytes than the in-memory history holds, so it cannot succeed
         // with a smaller limit.
         if self.0.replay_bytes <= history_bytes {
             return None;
         }
         let permit = Arc::clone(&self.0.field_watch_replays).try_acquire_owned().ok()?;
-        Some((self.0.replay_bytes, Some(permit)))
+        Some(ReplayBudget { bytes: self.0.replay_bytes, permit: Some(permit) })
     }
 
     /// Starts a watch whose missed changes are read from the store for it alone.
@@ -170,7 +182,9 @@ impl WatchCache {
         after: Revision,
         bookmarks: bool,
     ) -> Option<CacheWatcher> {
-        let (budget, permit) = self.replay_budget(filter)?;
+        let ReplayBudget { bytes: budget, permit } = self.replay_budget(filter)?;
+
+        // The live watch starts first, so that the replay can end where it begins.
         let mut watcher = self.watch(filter.clone(), WatchStart::Now, bookmarks).ok()?;
         let through = self.0.state.lock().history.end().min(watcher.revision);
 
@@ -183,14 +197,27 @@ impl WatchCache {
         });
         let result = tokio::time::timeout(READY_TIMEOUT, read).await;
 
+        // The cooldown follows the larger of the two costs, which a failed replay has had too.
         if let Some(permit) = permit {
-            let scanned = ((through - after) as f64 / FULL_COOLDOWN_REVISIONS).min(1.0);
-            release_after_cooldown(permit, scanned.max(1.0 - remaining as f64 / budget as f64));
+            let scanned_fraction = ((through - after) as f64 / FULL_COOLDOWN_REVISIONS).min(1.0);
+            let read_fraction = 1.0 - remaining as f64 / budget as f64;
+            release_after_cooldown(permit, scanned_fraction.max(read_fraction));
         }
 
-        result.ok()?.ok()?;
-        watcher.set_initial(missed);
-        Some(watcher)
+        match result {
+            Ok(Ok(())) => {
+                watcher.set_initial(missed);
+                Some(watcher)
+            }
+            Ok(Err(error)) => {
+                tracing::debug!(after, %error, "failed to replay a watch, so its client must relist");
+                None
+            }
+            Err(_elapsed) => {
+                tracing::debug!(after, "timed out replaying a watch, so its client must relist");
+                None
+            }
+        }
     }
 }
 

@@ -15,8 +15,11 @@ pub(super) struct CachedObjectTotals {
     pub(super) objects: usize,
     /// The total size of the objects as served to clients, in bytes.
     pub(super) bytes: usize,
+    /// A checksum of the objects' revisions. It wraps around, so that a removal undoes an addition exactly. The
+    /// other totals are quantities, and stop at zero instead.
     revision_sum: Revision,
-    /// A history-only cache has no objects to add these up from.
+    /// The size of each namespace's objects, in bytes. It is a running total too, because a history-only cache
+    /// has no objects to add it up from.
     namespace_bytes: BTreeMap<Box<[u8]>, usize>,
 }
 

@@ -98,8 +98,7 @@ pub(super) async fn encode_list(header: &ListEnvelope, entries: Vec<Arc<CacheEnt
 #[derive(Debug)]
 struct CachedItemEncoder {
     encoder: ProtobufItemEncoder,
-    /// The index of the representation in a `ProtobufCache`.
-    form: usize,
+    form: ObjectRepresentation,
     compressor: Option<DeltaCompressor>,
 }
 
@@ -110,7 +109,7 @@ enum Item {
 
 impl CachedItemEncoder {
     fn new(encoder: ProtobufItemEncoder, form: ObjectRepresentation) -> Self {
-        Self { encoder, form: usize::from(form == ObjectRepresentation::Metadata), compressor: None }
+        Self { encoder, form, compressor: None }
     }
 
     fn encode(&mut self, entry: &CacheEntry) -> Option<Item> {
@@ -119,13 +118,13 @@ impl CachedItemEncoder {
         }
         let json = entry.bytes();
         let encoded = self.encoder.encode(&json)?;
-        entry.protobuf.lengths[self.form].store(encoded.len().try_into().ok()?, Ordering::Relaxed);
+        entry.protobuf.length(self.form).store(encoded.len().try_into().ok()?, Ordering::Relaxed);
 
-        // A delta's base is a copy of another object, which remains after that object is deleted.
+        // A Secret is never compressed: it could become a base, whose copy outlives the deletion of its object.
         if let Some(compressor) = &mut self.compressor
             && !is_stored_secret(&json)
             && let Some(delta) =
-                entry.protobuf.deltas[self.form].get_or_init(|| compressor.compress(&encoded).map(Arc::new))
+                entry.protobuf.delta(self.form).get_or_init(|| compressor.compress(&encoded).map(Arc::new))
         {
             return Some(Item::Delta(Arc::clone(delta)));
         }
@@ -134,7 +133,7 @@ impl CachedItemEncoder {
 
     /// Returns the entry's delta, and compresses the next objects against the same base.
     fn follow<'e>(&mut self, entry: &'e CacheEntry) -> Option<&'e Arc<Delta>> {
-        let delta = entry.protobuf.deltas[self.form].get()?.as_ref()?;
+        let delta = entry.protobuf.delta(self.form).get()?.as_ref()?;
         if let Some(compressor) = &mut self.compressor {
             compressor.follow(delta);
         }
@@ -147,7 +146,7 @@ impl CachedItemEncoder {
         let mut reused = Vec::new();
         let mut reused_bytes = 0;
         for (at, entry) in entries.iter().enumerate() {
-            let known = entry.protobuf.lengths[self.form].load(Ordering::Relaxed) as usize;
+            let known = entry.protobuf.length(self.form).load(Ordering::Relaxed) as usize;
             if known > 0 {
                 self.follow(entry);
                 length += known;

@@ -37,6 +37,15 @@ pub(super) enum FaultEffect {
     Delay(Duration),
 }
 
+/// Whether the resource of a valid fault exists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ResourceStatus {
+    /// The cluster serves the resource, or the fault applies to any resource.
+    Known,
+    /// The cluster does not serve the resource, but a CRD may still add it.
+    Unknown,
+}
+
 /// The reason why a fault can never match a request.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum InvalidFault {
@@ -140,9 +149,8 @@ impl Fault {
         }
     }
 
-    /// Returns whether the resource is served, or the reason why the fault can never match. A resource that
-    /// is not served may still come with a CRD.
-    pub(super) fn validate(&self, kinds: &Kinds) -> Result<bool, InvalidFault> {
+    /// Looks up the fault's resource, or returns the reason why the fault can never match.
+    pub(super) fn validate(&self, kinds: &Kinds) -> Result<ResourceStatus, InvalidFault> {
         if let Some(verb) = self.verbs.iter().find(|verb| !VERBS.contains(&verb.as_str())) {
             return Err(InvalidFault::UnknownVerb(verb.clone()));
         }
@@ -155,13 +163,13 @@ impl Fault {
 
         match &self.resource {
             Some(resource) => validate_resource(resource, kinds),
-            None => Ok(true),
+            None => Ok(ResourceStatus::Known),
         }
     }
 }
 
-/// Returns whether `resource` is served, or an error if it is misspelled.
-fn validate_resource(resource: &str, kinds: &Kinds) -> Result<bool, InvalidFault> {
+/// Looks up `resource`, and returns an error if it is misspelled.
+fn validate_resource(resource: &str, kinds: &Kinds) -> Result<ResourceStatus, InvalidFault> {
     let (plural, subresource) = match resource.split_once('/') {
         Some((plural, subresource)) => (plural, Some(subresource)),
         None => (resource, None),
@@ -175,7 +183,7 @@ fn validate_resource(resource: &str, kinds: &Kinds) -> Result<bool, InvalidFault
         {
             return Err(InvalidFault::UnknownSubresource(resource.to_owned()));
         }
-        return Ok(true);
+        return Ok(ResourceStatus::Known);
     }
 
     if let Some(kind) = kinds.iter().find(|kind| is_alias(kind, plural)) {
@@ -185,7 +193,7 @@ fn validate_resource(resource: &str, kinds: &Kinds) -> Result<bool, InvalidFault
     if !is_valid_plural(plural) {
         return Err(InvalidFault::MalformedResource(plural.to_owned()));
     }
-    Ok(false)
+    Ok(ResourceStatus::Unknown)
 }
 
 fn is_valid_plural(name: &str) -> bool {
@@ -207,8 +215,8 @@ mod tests {
     fn fault_that_cannot_match_is_invalid() {
         let on = |resource: &str| Fault::conflict().on(resource);
         for (fault, expected) in [
-            (on("pods/status"), Ok(true)),
-            (on("databases"), Ok(false)),
+            (on("pods/status"), Ok(ResourceStatus::Known)),
+            (on("databases"), Ok(ResourceStatus::Unknown)),
             (on("Pod"), Err("use \"pods\"")),
             (on("deployments.apps"), Err("use \"deployments\"")),
             (on("pods/state"), Err("unknown subresource")),

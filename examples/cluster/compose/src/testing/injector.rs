@@ -3,55 +3,68 @@
 use kube_api::kinds::Kinds;
 use parking_lot::Mutex;
 
-use super::faults::InvalidFault;
+use super::faults::{InvalidFault, ResourceStatus};
 use super::{Fault, LoggedRequest};
 
 #[derive(Debug)]
 struct InjectedFault {
     fault: Fault,
-    /// Whether the fault's resource is known to exist.
-    is_known: bool,
+    resource: ResourceStatus,
 }
 
-/// The faults in the order of their injection. None is ever removed, so an index stays valid.
+/// The position of a fault in its [`FaultInjector`].
+#[derive(Clone, Copy, Debug)]
+pub(super) struct FaultId(usize);
+
+/// The faults in the order of their injection. None is ever removed, so a [`FaultId`] stays valid.
 #[derive(Debug, Default)]
 pub(super) struct FaultInjector(Mutex<Vec<InjectedFault>>);
 
 impl FaultInjector {
     /// Adds a fault, or returns the reason why it can never match.
     pub(super) fn add(&self, fault: Fault, kinds: &Kinds) -> Result<(), InvalidFault> {
-        let is_known = fault.validate(kinds)?;
-        self.0.lock().push(InjectedFault { fault, is_known });
+        let resource = fault.validate(kinds)?;
+        self.0.lock().push(InjectedFault { fault, resource });
         Ok(())
     }
 
     /// Returns the number of failures that no request has triggered yet.
     pub(super) fn pending(&self) -> usize {
-        self.0.lock().iter().fold(0, |sum, injected| sum.saturating_add(injected.fault.times))
+        // The sum saturates, because a fault may be given `usize::MAX` times to make it permanent.
+        self.0.lock().iter().map(|injected| injected.fault.times).fold(0, usize::saturating_add)
     }
 
-    /// Triggers the first fault that matches the request, and returns it with its index.
-    pub(super) fn trigger(&self, request: &LoggedRequest) -> Option<(usize, Fault)> {
+    /// Triggers the first fault that matches the request, and returns it with its ID.
+    pub(super) fn trigger(&self, request: &LoggedRequest) -> Option<(FaultId, Fault)> {
         let mut faults = self.0.lock();
-        let (index, injected) =
-            faults.iter_mut().enumerate().find(|(_, injected)| injected.fault.matches(request))?;
+        let index = faults.iter().position(|injected| injected.fault.matches(request))?;
+
+        let injected = &mut faults[index];
         injected.fault.times -= 1;
-        injected.is_known = true;
-        Some((index, injected.fault.clone()))
+        // A fault that has matched a request is not misspelled, even if no kind has its resource.
+        injected.resource = ResourceStatus::Known;
+        Some((FaultId(index), injected.fault.clone()))
     }
 
-    /// Reverts [`trigger`](Self::trigger).
-    pub(super) fn restore(&self, index: usize) {
-        if let Some(injected) = self.0.lock().get_mut(index) {
+    /// Gives back the failure that [`trigger`](Self::trigger) has used up.
+    pub(super) fn restore(&self, id: FaultId) {
+        if let Some(injected) = self.0.lock().get_mut(id.0) {
             injected.fault.times += 1;
         }
     }
 
     /// Returns the resources that faults name, but that are not served and were never requested.
     pub(super) fn unknown_resources(&self, kinds: &Kinds) -> Vec<String> {
-        let faults = self.0.lock();
-        let unknown =
-            faults.iter().filter(|injected| !injected.is_known && injected.fault.validate(kinds) != Ok(true));
-        unknown.filter_map(|injected| injected.fault.resource.clone()).collect()
+        let mut unknown = Vec::new();
+        for injected in self.0.lock().iter() {
+            // The fault is validated again, because a CRD may have added its resource since the injection.
+            if injected.resource == ResourceStatus::Unknown
+                && injected.fault.validate(kinds) != Ok(ResourceStatus::Known)
+                && let Some(resource) = &injected.fault.resource
+            {
+                unknown.push(resource.clone());
+            }
+        }
+        unknown
     }
 }

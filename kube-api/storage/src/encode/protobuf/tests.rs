@@ -36,7 +36,7 @@ fn render(form: ObjectRepresentation, entry: &CacheEntry) -> Value {
 }
 
 fn delta(entry: &CacheEntry) -> Option<&Arc<Delta>> {
-    entry.protobuf.deltas[0].get()?.as_ref()
+    entry.protobuf.delta(ObjectRepresentation::Object).get()?.as_ref()
 }
 
 async fn check_list(form: ObjectRepresentation, entries: &[Arc<CacheEntry>]) {
@@ -91,7 +91,9 @@ async fn protobuf_list_caches_no_deltas_for_secrets() {
         let body = encode_list(&header, entries.clone()).await.collect().await.unwrap().to_bytes();
         assert!(body.len() > 400 * COUNT, "{list}");
     }
-    assert!(entries.iter().flat_map(|entry| &entry.protobuf.deltas).all(|delta| delta.get().is_none()));
+    for form in FORMS {
+        assert!(entries.iter().all(|entry| entry.protobuf.delta(form).get().is_none()));
+    }
 }
 
 #[test]

@@ -11,36 +11,42 @@ use crate::testing::report::shorten;
 /// The maximum number of characters of a value in a report.
 const MAX_VALUE_CHARS: usize = 60;
 
-/// Qualified resources and their fields that depend on timing or history even with a correct operator. `*` is
-/// every resource, and an empty path is the whole object.
-const VOLATILE_FIELDS: [(&str, &str); 26] = [
-    ("events", ""),
-    ("events.events.k8s.io", ""),
-    ("leases.coordination.k8s.io", ""),
-    ("*", "metadata.name"),
-    ("*", "metadata.namespace"),
-    ("*", "metadata.uid"),
-    ("*", "metadata.generation"),
-    ("*", "metadata.creationTimestamp"),
-    ("*", "metadata.deletionGracePeriodSeconds"),
-    ("*", "metadata.managedFields"),
-    ("*", "metadata.annotations.deployment.kubernetes.io/revision"),
-    ("*", "metadata.annotations.deprecated.daemonset.template.generation"),
-    ("cronjobs.batch", "status"),
-    ("nodes", "status"),
-    ("pods", "metadata.labels.pod-template-generation"),
-    ("pods", "metadata.labels.topology.kubernetes.io/region"),
-    ("pods", "metadata.labels.topology.kubernetes.io/zone"),
-    ("pods", "status.containerStatuses"),
-    ("pods", "status.ephemeralContainerStatuses"),
-    ("pods", "status.initContainerStatuses"),
-    ("pods", "status.hostIPs"),
-    ("pods", "status.podIPs"),
-    ("pods", "status.observedGeneration"),
-    ("services", "spec.clusterIPs"),
-    ("services", "spec.healthCheckNodePort"),
-    ("services", "spec.ports[].nodePort"),
+/// The path of an object's root.
+const WHOLE_OBJECT: &str = "";
+
+/// The metadata that is compared in no object. It identifies the object, or depends on timing or history.
+const VOLATILE_METADATA: &[&str] = &[
+    "metadata.name",
+    "metadata.namespace",
+    "metadata.uid",
+    "metadata.generation",
+    "metadata.creationTimestamp",
+    "metadata.deletionGracePeriodSeconds",
+    "metadata.managedFields",
+    "metadata.annotations.deployment.kubernetes.io/revision",
+    "metadata.annotations.deprecated.daemonset.template.generation",
 ];
+
+/// Returns the other fields of a qualified resource that depend on timing or history even with a correct operator.
+fn volatile_fields(resource: &str) -> &'static [&'static str] {
+    match resource {
+        "events" | "events.events.k8s.io" | "leases.coordination.k8s.io" => &[WHOLE_OBJECT],
+        "cronjobs.batch" | "nodes" => &["status"],
+        "pods" => &[
+            "metadata.labels.pod-template-generation",
+            "metadata.labels.topology.kubernetes.io/region",
+            "metadata.labels.topology.kubernetes.io/zone",
+            "status.containerStatuses",
+            "status.ephemeralContainerStatuses",
+            "status.initContainerStatuses",
+            "status.hostIPs",
+            "status.podIPs",
+            "status.observedGeneration",
+        ],
+        "services" => &["spec.clusterIPs", "spec.healthCheckNodePort", "spec.ports[].nodePort"],
+        _ => &[],
+    }
+}
 
 /// The resources and fields that the user excluded from the comparison.
 #[derive(Debug, Default)]
@@ -63,7 +69,7 @@ impl IgnoreRules {
     }
 
     pub(super) fn ignores_resource(&self, resource: &str) -> bool {
-        self.ignores_field(resource, "")
+        self.ignores_field(resource, WHOLE_OBJECT)
     }
 
     pub(super) fn ignores_field(&self, resource: &str, path: &str) -> bool {
@@ -72,9 +78,10 @@ impl IgnoreRules {
 
     /// Returns the user's and the built-in ignored paths of a resource.
     fn paths(&self, resource: &str) -> Vec<&str> {
-        let built_in = VOLATILE_FIELDS.iter().filter(|(name, _)| *name == "*" || *name == resource);
+        let mut paths: Vec<&str> = [VOLATILE_METADATA, volatile_fields(resource)].concat();
         let custom = self.0.iter().filter(|rule| is_resource(&rule.resource, resource));
-        built_in.map(|(_, path)| *path).chain(custom.map(|rule| rule.path.as_str())).collect()
+        paths.extend(custom.map(|rule| rule.path.as_str()));
+        paths
     }
 }
 

@@ -144,12 +144,16 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Holds a step back until the cluster is as the clean run had it before that step, and fails if it settles in
+    /// another state. `fault` is the perturbation that has just been applied for this step, if any.
     async fn compare_before(&self, step: &Step, fault: Option<StepFault>) -> Result<(), Violation> {
         let Some(expected) = self.reference.and_then(|reference| reference.before(step)) else {
             return Ok(());
         };
+        // Until its perturbation, a run must keep the timing of the clean run from which it was planned.
         let Some(perturbed_at) = self.recorder.trace().perturbed_at() else { return Ok(()) };
 
+        // A step's own fault never counts as an overlap, because the step is meant to wait for its end.
         let recovered_at = perturbed_at + self.proxy.perturbation.duration() + DOWNTIME;
         let now = self.recorder.elapsed();
         let overlaps = now < recovered_at && fault.is_none();
@@ -157,7 +161,8 @@ impl Run<'_> {
             return Ok(());
         }
 
-        // A deletion would hide the harm that is still to come, so an equal state is not enough.
+        // An equal state is not enough in two cases: an operator that has just been killed has yet to act again,
+        // and a deletion would hide the harm that is still to come.
         let is_recent = now < recovered_at.saturating_add(self.explorer.settle_time);
         let must_settle = fault.is_some() || (step.is_deletion && is_recent);
         if !must_settle && self.compare(expected).is_ok() {

@@ -244,7 +244,7 @@ mod tests {
                 object: object(),
                 subresource,
                 status: StatusCode::OK,
-                revisions: 0..0,
+                revisions: None,
             })
         };
         let event = |number, event_type: &str| {

@@ -62,13 +62,24 @@ pub(super) struct ProxyState {
     pub(super) events: BTreeMap<String, watch::LatestEvent>,
     /// The selections that the operator has watched, and so keeps in caches.
     pub(super) caches: BTreeSet<Selection>,
-    /// The revision to rewind to, and a description of it.
-    pub(super) rewind_target: Option<(Revision, String)>,
+    pub(super) rewind_target: Option<RewindTarget>,
     pub(super) stale_server: Option<StaleServer>,
     /// The oldest version from which each resource can still be watched, once a watch of it has expired.
     pub(super) oldest_versions: BTreeMap<String, Revision>,
-    /// The operation that an outage affects, and the end of the outage.
-    pub(super) outage: Option<(String, Instant)>,
+    pub(super) outage: Option<WriteOutage>,
+}
+
+/// The earlier state to which a rewind takes the operator's caches.
+pub(super) struct RewindTarget {
+    pub(super) revision: Revision,
+    /// Names the state in the timeline.
+    pub(super) description: String,
+}
+
+/// A period in which every request of one operation fails.
+pub(super) struct WriteOutage {
+    pub(super) operation: String,
+    pub(super) ends_at: Instant,
 }
 
 impl Proxy {
@@ -162,6 +173,7 @@ impl Proxy {
         }
     }
 
+    /// Forwards a request of a program without perturbing it, and notes the Leases of its leader election.
     async fn forward_background(
         &self,
         request: ClientRequest,
@@ -185,6 +197,8 @@ impl Proxy {
     }
 
     async fn write(&self, request: ClientRequest, info: &RequestInfo) -> Result<Response<Body>, Failure> {
+        // An update of the main resource replaces the whole object, and so can lose another client's edit. The edit
+        // is looked for now, because it may be gone after the write.
         let is_edited = self.perturbation.kind() == Some(PerturbationKind::Edit)
             && info.verb == Verb::Update
             && info.subresource.is_empty()
@@ -193,9 +207,11 @@ impl Proxy {
         let revision_before = self.store.revision().await?;
         let (head, body) = self.upstream.send(request).await?.into_parts();
         let body = body.collect_bytes().await?;
+
+        // The timeline finds the change that a write made by its simulated time, or else among these revisions.
         let revisions = match self.pace {
-            Pace::Real => revision_before + 1..self.store.revision().await? + 1,
-            _ => 0..0,
+            Pace::Real => Some(revision_before + 1..=self.store.revision().await?),
+            Pace::Paused | Pace::Throttled(_) => None,
         };
 
         let number = if head.status.is_success() { Some(self.next_write_number()) } else { None };
@@ -249,7 +265,8 @@ impl Proxy {
 
     fn rewind_at_write(&self, number: usize, write: &str, revision_before: Revision) {
         if self.perturbation.rewound_write() == Some(number) {
-            self.state.lock().rewind_target = Some((revision_before, format!("before {write}")));
+            let target = RewindTarget { revision: revision_before, description: format!("before {write}") };
+            self.state.lock().rewind_target = Some(target);
         }
         if matches!(self.perturbation, Perturbation::Rewind { at: Some(at), .. } if at == number) {
             self.rewind();

@@ -7,7 +7,7 @@ use kube_store::{PutRequest, StoreExt};
 use tokio::time::{Instant, sleep};
 
 use super::perturbation::{ERROR_DELAY, Perturbation, PerturbationKind, RequestId, WRITE_OUTAGE, operation};
-use super::proxy::{Proxy, target};
+use super::proxy::{Proxy, WriteOutage, target};
 use super::trace::Entry;
 use crate::Failure;
 use crate::clients::{status_response, unavailable};
@@ -59,11 +59,13 @@ impl Proxy {
         if self.record_candidate(PerturbationKind::Outage, operation) {
             let seconds = WRITE_OUTAGE.as_secs();
             self.recorder.record(Entry::Perturbed(format!("{request} fails with 503 for {seconds} s")));
-            self.state.lock().outage = Some((operation.to_owned(), Instant::now() + WRITE_OUTAGE));
+            let ends_at = Instant::now() + WRITE_OUTAGE;
+            self.state.lock().outage = Some(WriteOutage { operation: operation.to_owned(), ends_at });
         }
 
         let state = self.state.lock();
-        state.outage.as_ref().is_some_and(|(failing, end)| failing == operation && Instant::now() < *end)
+        let Some(outage) = &state.outage else { return false };
+        outage.operation == operation && Instant::now() < outage.ends_at
     }
 
     /// Records a request as a candidate for `kind`, and returns whether it is the one that this run perturbs.

@@ -174,7 +174,9 @@ impl Run<'_> {
     /// Runs the operator, and restarts it after each crash. Returns only if it fails too often.
     async fn supervise_operator(&self) -> Result<Violation> {
         let mut restarts = match self.proxy.perturbation.kind() {
+            // A clean run gives the operator no reason to fail.
             None => 0,
+            // An operator that exits on an error does so after every restart for as long as the outage lasts.
             Some(PerturbationKind::Outage) => {
                 MAX_PANIC_RESTARTS + WRITE_OUTAGE.as_secs() / DOWNTIME.as_secs()
             }
@@ -258,6 +260,8 @@ impl Run<'_> {
             .await
     }
 
+    /// Waits until nothing has happened for `settle_time`. Fails if the cluster is still changing after
+    /// [`SETTLE_LIMIT`] such periods, not counting the time that a program takes to start.
     pub(super) async fn wait_until_quiet(&self, settle_time: Duration) -> Result<(), Violation> {
         let minimum = if self.proxy.pace == Pace::Real { MIN_REAL_SETTLE_LIMIT } else { Duration::ZERO };
         let limit = settle_time.saturating_mul(SETTLE_LIMIT).max(minimum);

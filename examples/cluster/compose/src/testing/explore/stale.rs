@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until};
 
 use super::perturbation::{DOWNTIME, LAG};
-use super::proxy::{ClientRequest, Proxy};
+use super::proxy::{ClientRequest, Proxy, RewindTarget};
 use super::watch::{chunks, encode_event};
 use crate::Failure;
 
@@ -67,7 +67,7 @@ impl Proxy {
     /// Crashes the operator, and lets its next instance connect to a stale API server.
     pub(super) fn rewind(&self) {
         let mut state = self.state.lock();
-        let Some((revision, target)) = state.rewind_target.take() else { return };
+        let Some(RewindTarget { revision, description: target }) = state.rewind_target.take() else { return };
         let standby_caches = if self.has_warm_standby { state.caches.clone() } else { BTreeSet::new() };
         let catches_up_at = Instant::now() + DOWNTIME + LAG;
         state.stale_server =

@@ -130,7 +130,7 @@ impl<'a> ChangeIndex<'a> {
         }
 
         // In real time, it is among the revisions that were committed during the request.
-        let mut revisions = write.revisions.clone();
+        let mut revisions = write.revisions.clone()?;
         revisions.find_map(|revision| self.by_revision.get(&(&write.object, revision)).copied())
     }
 }

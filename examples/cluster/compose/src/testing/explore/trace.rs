@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::ops::Range;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use http::StatusCode;
@@ -52,7 +52,7 @@ pub(super) struct Write {
     pub(super) subresource: String,
     pub(super) status: StatusCode,
     /// The revisions that were committed during the request. Only set in real time.
-    pub(super) revisions: Range<Revision>,
+    pub(super) revisions: Option<RangeInclusive<Revision>>,
 }
 
 /// A watch event that the API server sent to the operator.
