@@ -59,30 +59,51 @@ pub(crate) use volumes::{NodeVolumeLimits, VolumeBinding, VolumeRestrictions, Vo
 
 type PluginConstructor = fn() -> Arc<dyn Plugin>;
 
+/// A plugin of the default profile.
+struct DefaultPlugin {
+    name: &'static str,
+    /// The score weight, which is zero for a plugin that does not score.
+    weight: i64,
+    make: PluginConstructor,
+}
+
+impl DefaultPlugin {
+    const fn new(name: &'static str, make: PluginConstructor) -> Self {
+        Self { name, weight: 0, make }
+    }
+
+    const fn with_weight(self, weight: i64) -> Self {
+        Self { weight, ..self }
+    }
+}
+
 /// The default plugins in execution order, with upstream's score weights.
-const DEFAULT_PLUGINS: &[(&str, i64, PluginConstructor)] = &[
-    ("SchedulingGates", 0, || Arc::new(SchedulingGates)),
-    ("PrioritySort", 0, || Arc::new(PrioritySort)),
-    ("NodeUnschedulable", 0, || Arc::new(NodeUnschedulable)),
-    ("NodeName", 0, || Arc::new(NodeName)),
-    ("TaintToleration", 3, || Arc::new(TaintToleration)),
-    (NodeAffinity::NAME, 2, || Arc::new(NodeAffinity::default())),
-    ("NodePorts", 0, || Arc::new(NodePorts)),
-    (NodeResourcesFit::NAME, 1, || Arc::new(NodeResourcesFit::default())),
-    ("VolumeRestrictions", 0, || Arc::new(VolumeRestrictions)),
-    ("NodeVolumeLimits", 0, || Arc::new(NodeVolumeLimits)),
-    (VolumeBinding::NAME, 1, || Arc::new(VolumeBinding::default())),
-    ("VolumeZone", 0, || Arc::new(VolumeZone)),
-    (PodTopologySpread::NAME, 2, || Arc::new(PodTopologySpread::default())),
-    (InterPodAffinity::NAME, 2, || Arc::new(InterPodAffinity::default())),
+const DEFAULT_PLUGINS: &[DefaultPlugin] = &[
+    DefaultPlugin::new("SchedulingGates", || Arc::new(SchedulingGates)),
+    DefaultPlugin::new("PrioritySort", || Arc::new(PrioritySort)),
+    DefaultPlugin::new("NodeUnschedulable", || Arc::new(NodeUnschedulable)),
+    DefaultPlugin::new("NodeName", || Arc::new(NodeName)),
+    DefaultPlugin::new("TaintToleration", || Arc::new(TaintToleration)).with_weight(3),
+    DefaultPlugin::new(NodeAffinity::NAME, || Arc::new(NodeAffinity::default())).with_weight(2),
+    DefaultPlugin::new("NodePorts", || Arc::new(NodePorts)),
+    DefaultPlugin::new(NodeResourcesFit::NAME, || Arc::new(NodeResourcesFit::default())).with_weight(1),
+    DefaultPlugin::new("VolumeRestrictions", || Arc::new(VolumeRestrictions)),
+    DefaultPlugin::new("NodeVolumeLimits", || Arc::new(NodeVolumeLimits)),
+    DefaultPlugin::new(VolumeBinding::NAME, || Arc::new(VolumeBinding::default())).with_weight(1),
+    DefaultPlugin::new("VolumeZone", || Arc::new(VolumeZone)),
+    DefaultPlugin::new(PodTopologySpread::NAME, || Arc::new(PodTopologySpread::default())).with_weight(2),
+    DefaultPlugin::new(InterPodAffinity::NAME, || Arc::new(InterPodAffinity::default())).with_weight(2),
     // `DynamicResources` runs before `DefaultPreemption`, so that deallocating an idle claim is preferred to
     // evicting a pod.
-    (DynamicResources::NAME, 2, || Arc::new(DynamicResources::default())),
-    (DefaultPreemption::NAME, 0, || Arc::new(DefaultPreemption::default())),
-    (NodeResourcesBalancedAllocation::NAME, 1, || Arc::new(NodeResourcesBalancedAllocation::default())),
-    ("ImageLocality", 1, || Arc::new(ImageLocality)),
-    ("DefaultBinder", 0, || Arc::new(DefaultBinder)),
-    ("NodeDeclaredFeatures", 0, || Arc::new(NodeDeclaredFeatures)),
+    DefaultPlugin::new(DynamicResources::NAME, || Arc::new(DynamicResources::default())).with_weight(2),
+    DefaultPlugin::new(DefaultPreemption::NAME, || Arc::new(DefaultPreemption::default())),
+    DefaultPlugin::new(NodeResourcesBalancedAllocation::NAME, || {
+        Arc::new(NodeResourcesBalancedAllocation::default())
+    })
+    .with_weight(1),
+    DefaultPlugin::new("ImageLocality", || Arc::new(ImageLocality)).with_weight(1),
+    DefaultPlugin::new("DefaultBinder", || Arc::new(DefaultBinder)),
+    DefaultPlugin::new("NodeDeclaredFeatures", || Arc::new(NodeDeclaredFeatures)),
 ];
 
 /// The in-tree plugins that are not part of the default profile.
@@ -107,8 +128,8 @@ const CONFIGURABLE_PLUGINS: &[(&str, PluginFactory)] = &[
 
 /// Registers the in-tree plugins.
 pub(crate) fn register(registry: &mut Registry) {
-    for (name, _, make) in DEFAULT_PLUGINS {
-        register_without_args(registry, name, *make);
+    for plugin in DEFAULT_PLUGINS {
+        register_without_args(registry, plugin.name, plugin.make);
     }
     for (name, make) in OPTIONAL_PLUGINS {
         register_without_args(registry, name, *make);
@@ -131,7 +152,7 @@ fn register_without_args(registry: &mut Registry, name: &'static str, make: Plug
 pub fn defaults() -> Vec<EnabledPlugin> {
     DEFAULT_PLUGINS
         .iter()
-        .map(|(_, weight, make)| EnabledPlugin { plugin: make(), weight: *weight })
+        .map(|DefaultPlugin { weight, make, .. }| EnabledPlugin { plugin: make(), weight: *weight })
         .collect()
 }
 

@@ -19,20 +19,25 @@ impl Objects {
 
         for (key, object) in other.all {
             let exists = self.all.get(&key).is_some_and(|old| old.is_stored);
-            let is_update_with_state = exists && object.kind.has_assigned_state;
+            let (kind_position, _) = key;
+
+            // A `resourceVersion` tells that the controllers of these kinds have acted already, so it has to go.
             let is_reconciled = object.kind.has_pod_template
                 || matches!(object.kind.name, "Node" | "PodDisruptionBudget" | "ResourceQuota");
+            // As a manifest, the export of an existing node or pod would be ignored instead of replacing it.
+            let is_update_with_state = exists && object.kind.has_assigned_state;
 
             if object.is_stored && is_reconciled && !is_update_with_state {
                 let manifest = self.as_manifest(&object, exists)?;
-                self.store(key.0, manifest);
+                self.store(kind_position, manifest);
             } else {
-                self.store(key.0, object);
+                self.store(kind_position, object);
             }
         }
         Ok(())
     }
 
+    /// Removes the fields that a cluster has set from an exported object. `exists` tells whether it updates a stored one.
     fn as_manifest(&mut self, object: &Object, exists: bool) -> Result<Object, Error> {
         let mut whole: Value = object.decode()?;
         if let Some(metadata) = whole["metadata"].as_object_mut() {

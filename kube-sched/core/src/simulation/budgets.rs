@@ -18,6 +18,7 @@ use crate::selector::labels_match;
 use crate::snapshot::DisruptionBudget;
 use crate::{Error, PodInfo};
 
+/// A loaded PodDisruptionBudget. Its current status is the loaded one plus the simulation's change in healthy pods.
 #[derive(Debug, Clone)]
 pub(super) struct Budget {
     /// The budget's `namespace/name`.
@@ -42,6 +43,7 @@ impl Budget {
         }
 
         let eviction::Budget { current_healthy, desired_healthy, disruptions_allowed, .. } = self.loaded;
+        // `disruptionsAllowed` stops at zero, so new healthy pods first make up for those that the budget lacked.
         let deficit = (desired_healthy - current_healthy).max(0);
         eviction::Budget {
             current_healthy: current_healthy + change,
@@ -96,9 +98,14 @@ impl Simulation {
             spec.max_unavailable.is_some() || matches!(spec.min_available, Some(IntOrString::String(_)));
         let owners = pods.iter().map(|pod| controller(pod).map(|owner| owner.kind.as_str()));
         let unmanaged = if needs_scale { count(owners.clone().filter(Option::is_none).count()) } else { 0 };
-        let lacks_scale = owners.flatten().any(|kind| matches!(kind, "Job" | "DaemonSet" | "Node"));
+
+        // The controller allows no disruption unless it expects some pods. It expects none without a limit, and cannot
+        // count them if an owner has no `scale` subresource or if no pod has an owner.
         let has_limit = needs_scale || spec.min_available.is_some();
-        budget.has_failed = !has_limit || (needs_scale && (lacks_scale || expected == unmanaged));
+        let has_owner_without_scale =
+            owners.flatten().any(|kind| matches!(kind, "Job" | "DaemonSet" | "Node"));
+        let is_scale_unknown = has_owner_without_scale || expected == unmanaged;
+        budget.has_failed = !has_limit || (needs_scale && is_scale_unknown);
 
         let Some(desired) = desired_healthy(spec, expected - unmanaged) else {
             return Err(Error::rejected(
@@ -131,6 +138,7 @@ impl Simulation {
                 .find(|condition| condition.type_ == "Ready")
                 .map(|condition| condition.status.as_str()),
         };
+        // The rules are shared with the Eviction API, which reads pods as JSON.
         let conditions = json!([{"type": "Ready", "status": ready}]);
         let health = Health::of(&json!({"status": {"phase": status.phase, "conditions": conditions}}));
         if health != Some(Health::Ready) {

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{Drain, Simulation};
-use crate::NodeInfo;
 use crate::snapshot::NodeView;
 use crate::terms::HOSTNAME;
+use crate::{Error, NodeInfo};
 
 const CONTROL_PLANE_LABELS: [&str; 3] = [
     "node-role.kubernetes.io/control-plane",
@@ -41,33 +41,35 @@ impl Simulation {
             match self.remove_if_spare(&node) {
                 Ok(drain) => result.removed.push((name, drain)),
                 Err(reason) => {
-                    result.kept.insert(name, reason);
+                    result.kept.insert(name, reason.to_string());
                 }
             }
         }
         result
     }
 
-    /// Drains and removes a node. The error is the reason why it stays, as [`Consolidation::kept`] gives it.
-    fn remove_if_spare(&mut self, node: &NodeInfo) -> Result<Drain, String> {
+    /// Drains and removes a node, or returns why it stays.
+    fn remove_if_spare(&mut self, node: &NodeInfo) -> Result<Drain, KeepReason> {
         if CONTROL_PLANE_LABELS.iter().any(|label| node.labels.contains_key(*label)) {
-            return Err("it is a control plane node".to_owned());
+            return Err(KeepReason::ControlPlane);
         }
+
+        // A PV names its host by the hostname label, or by a CSI driver's own label for the node's name.
         let host = node.labels.get(HOSTNAME).map_or(&*node.name, String::as_str);
         let volumes = &self.catalog.local_volumes;
         if let Some(volume) = volumes.get(host).or_else(|| volumes.get(&*node.name)) {
-            return Err(format!("it holds the PersistentVolume {volume}"));
+            return Err(KeepReason::LocalVolume(volume.clone()));
         }
 
-        self.check_forkable().map_err(|error| error.to_string())?;
+        self.check_forkable()?;
         let drain =
             self.transaction(|simulation| simulation.drain_without_loss(&node.name), Result::is_ok)?;
-        self.remove_node(&node.name).map_err(|error| error.to_string())?;
+        self.remove_node(&node.name)?;
         Ok(drain)
     }
 
-    fn drain_without_loss(&mut self, node: &str) -> Result<Drain, String> {
-        let drain = self.drain(&[node]).map_err(|error| error.to_string())?;
+    fn drain_without_loss(&mut self, node: &str) -> Result<Drain, KeepReason> {
+        let drain = self.drain(&[node])?;
         match obstacle(&drain) {
             Some(reason) => Err(reason),
             None => Ok(drain),
@@ -75,29 +77,56 @@ impl Simulation {
     }
 }
 
-fn obstacle(drain: &Drain) -> Option<String> {
+/// The reason why a node stays, with the text that [`Consolidation::kept`] gives.
+#[derive(Debug, thiserror::Error)]
+enum KeepReason {
+    #[error("it is a control plane node")]
+    ControlPlane,
+    #[error("it holds the PersistentVolume {0}")]
+    LocalVolume(String),
+    #[error("{0} would be preempted")]
+    Preemption(Arc<str>),
+    #[error("{pod} would stay Pending: {message}")]
+    Pending { pod: Arc<str>, message: String },
+    #[error("{pod} would not be replaced: {reason}")]
+    NotReplaced { pod: Arc<str>, reason: String },
+    #[error("{0} has no controller to replace it")]
+    NoController(Arc<str>),
+    #[error("{0} would lose its emptyDir data")]
+    EmptyDir(Arc<str>),
+    #[error("the PodDisruptionBudget {0} blocks its drain")]
+    Budget(String),
+    #[error("{0} uses a hostPath volume")]
+    HostPath(Arc<str>),
+    #[error(transparent)]
+    Simulation(#[from] Error),
+}
+
+/// Returns the first effect of a drain that consolidation does not accept.
+fn obstacle(drain: &Drain) -> Option<KeepReason> {
     if let Some(victim) = drain.placements.iter().find_map(|placement| placement.victims.first()) {
-        return Some(format!("{} would be preempted", victim.key));
+        return Some(KeepReason::Preemption(Arc::clone(&victim.key)));
     }
     if let Some(placement) = drain.pending().next() {
-        return Some(format!("{} would stay Pending: {}", placement.pod.key, placement.message));
+        let pod = Arc::clone(&placement.pod.key);
+        return Some(KeepReason::Pending { pod, message: placement.message.clone() });
     }
     if let Some(pod) = drain.first_unexpected_loss() {
         return Some(match drain.lost_reasons.get(pod) {
-            Some(reason) => format!("{pod} would not be replaced: {reason}"),
-            None => format!("{pod} has no controller to replace it"),
+            Some(reason) => KeepReason::NotReplaced { pod: Arc::clone(pod), reason: reason.clone() },
+            None => KeepReason::NoController(Arc::clone(pod)),
         });
     }
     if let Some(pod) = drain.needs_force.first() {
-        return Some(format!("{pod} has no controller to replace it"));
+        return Some(KeepReason::NoController(Arc::clone(pod)));
     }
     if let Some(pod) = drain.needs_delete_emptydir_data.first() {
-        return Some(format!("{pod} would lose its emptyDir data"));
+        return Some(KeepReason::EmptyDir(Arc::clone(pod)));
     }
     if let Some(budget) = drain.blocking_budgets.first() {
-        return Some(format!("the PodDisruptionBudget {budget} blocks its drain"));
+        return Some(KeepReason::Budget(budget.clone()));
     }
-    drain.host_paths.first().map(|pod| format!("{pod} uses a hostPath volume"))
+    drain.host_paths.first().cloned().map(KeepReason::HostPath)
 }
 
 /// Returns the requested share of CPU or memory, whichever is larger, in thousandths.

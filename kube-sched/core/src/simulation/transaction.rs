@@ -27,9 +27,13 @@ impl PluginState {
         let mut state = Self::InSnapshot;
         for plugin in profiles.iter().flat_map(|profile| &profile.plugins).map(|enabled| &enabled.plugin) {
             let Some(forked) = fork_plugin(plugin) else { return Self::Unforkable(plugin.name()) };
+
+            // A plugin without state is its own fork.
+            let has_own_state = !Arc::ptr_eq(&forked, plugin);
+            // Reserve may change any part of the snapshot. Only the changes of these two are known to be undone.
             let is_journaled = plugin.as_reserve().is_none()
                 || matches!(plugin.name(), VolumeBinding::NAME | DynamicResources::NAME);
-            if !is_journaled || !Arc::ptr_eq(&forked, plugin) {
+            if has_own_state || !is_journaled {
                 state = Self::Forkable;
             }
         }
@@ -37,6 +41,7 @@ impl PluginState {
     }
 }
 
+/// An entry of the journal: the step that reverts one change to the snapshot.
 #[derive(Debug, Clone)]
 pub(super) enum Undo {
     RemovePod(Arc<str>),

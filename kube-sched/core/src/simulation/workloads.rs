@@ -48,6 +48,7 @@ impl WorkloadTemplate {
         }
 
         let labels = &template["metadata"]["labels"];
+        // The pods of these two kinds belong to an intermediate object.
         let owner_kind = match kind {
             "Deployment" => "ReplicaSet",
             "CronJob" => "Job",
@@ -64,6 +65,7 @@ impl WorkloadTemplate {
             _ => {}
         }
 
+        // A ReplicationController's selector is a plain map, and defaults to the template's labels.
         let selector = match kind {
             "ReplicationController" => &json!({"matchLabels": spec.get("selector").unwrap_or(labels)}),
             _ => &spec["selector"],
@@ -122,7 +124,13 @@ pub(super) struct Replicas<'a> {
     next: usize,
     may_preempt: bool,
     /// The latest template, and its copy that may not preempt. Replicas that share it share cached results.
-    non_preempting: Option<(Arc<PodTemplate>, Arc<PodTemplate>)>,
+    non_preempting: Option<NonPreemptingTemplate>,
+}
+
+/// A pod template, and its copy with `preemptionPolicy: Never`.
+struct NonPreemptingTemplate {
+    original: Arc<PodTemplate>,
+    copy: Arc<PodTemplate>,
 }
 
 impl Replicas<'_> {
@@ -144,11 +152,16 @@ impl Replicas<'_> {
             }
         }
 
+        // `draft` has already advanced `next` past this pod.
         let index = self.next - 1 - self.workload.first_ordinal;
-        let created = simulation.create_replica(self.workload, draft, index);
-        Some(created.map(|pod| Arc::new(if self.may_preempt { pod } else { self.without_preemption(pod) })))
+        match simulation.create_replica(self.workload, draft, index) {
+            Ok(pod) if self.may_preempt => Some(Ok(Arc::new(pod))),
+            Ok(pod) => Some(Ok(Arc::new(self.without_preemption(pod)))),
+            Err(rejected) => Some(Err(rejected)),
+        }
     }
 
+    /// Returns a copy of the prototype with the next free name, or for a DaemonSet on the next node that lacks one.
     fn draft(&mut self, simulation: &Simulation, pending: &HashSet<Arc<str>>) -> Option<PodInfo> {
         let snapshot = simulation.snapshot();
         if self.workload.is_daemon_set() {
@@ -173,11 +186,14 @@ impl Replicas<'_> {
 
     fn without_preemption(&mut self, mut pod: PodInfo) -> PodInfo {
         match &self.non_preempting {
-            Some((original, copy)) if Arc::ptr_eq(original, &pod.template) => pod.template = Arc::clone(copy),
+            Some(cached) if Arc::ptr_eq(&cached.original, &pod.template) => {
+                pod.template = Arc::clone(&cached.copy);
+            }
             _ => {
                 let original = Arc::clone(&pod.template);
                 spec_mut(&mut pod).preemption_policy = Some("Never".to_owned());
-                self.non_preempting = Some((original, Arc::clone(&pod.template)));
+                self.non_preempting =
+                    Some(NonPreemptingTemplate { original, copy: Arc::clone(&pod.template) });
             }
         }
         pod

@@ -11,6 +11,7 @@ pub(crate) struct Interner<T> {
     ids: CowMap<T, u32>,
     /// The value and reference count of each ID.
     values: ChunkedCowVec<Option<(T, u32)>>,
+    /// The released IDs, which are reused first so that vectors indexed by ID stay small.
     free: ChunkedCowVec<u32>,
 }
 

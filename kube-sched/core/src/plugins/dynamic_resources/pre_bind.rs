@@ -133,8 +133,12 @@ async fn patch_claim(
     let patch = json!({"metadata": {"resourceVersion": version}, "status": status});
     let response = claims.merge_patch_status(name, patch).await.map_err(failed)?;
     // Once the claim's status is written, its devices stay allocated even if binding the pod fails.
-    let written =
-        decode::<ResourceClaim>(&response).ok().and_then(|claim| claim.metadata.resource_version).or(version);
+    // The write has succeeded, so a response that does not decode is no error: the version before it stands in.
+    let written = match decode::<ResourceClaim>(&response) {
+        Ok(updated) => updated.metadata.resource_version.or(version),
+        Err(_) => version,
+    };
+    // If a version is set already, the allocation counts as written either way.
     _ = planned.written.set(written.unwrap_or_default());
     Ok(())
 }

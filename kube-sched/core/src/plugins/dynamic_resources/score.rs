@@ -15,8 +15,14 @@ impl Score for DynamicResources {
         if !claims::has_claims(cycle.pod) {
             return None;
         }
-        let claims = PodResourceClaims::for_pod(self, cycle.snapshot, cycle.pod).ok()??;
-        if !claims.allocator.as_ref()?.has_alternatives() {
+
+        // Claims that cannot be prepared have failed the filter on every node, which reports the status.
+        let Ok(Some(claims)) = PodResourceClaims::for_pod(self, cycle.snapshot, cycle.pod) else {
+            return None;
+        };
+
+        // Without a choice between subrequests, all nodes would get the same score.
+        if !claims.allocator.as_ref().is_some_and(|allocator| allocator.has_alternatives()) {
             return None;
         }
         Some(Box::new(PrioritizedListScorer { snapshot: cycle.snapshot, claims }))

@@ -67,13 +67,18 @@ fn fits(request: i64, total: i64, used: i64) -> bool {
     request == 0 || request <= total.saturating_sub(used)
 }
 
+fn extended_allocatable(node: NodeView<'_>, name: &str) -> i64 {
+    let (allocatable, _requested) = node.extended(name);
+    allocatable
+}
+
 impl<'a> ResourceFitFilter<'a> {
     /// Returns the extended resource requests that the node must satisfy. A resource that a DeviceClass provides is left
     /// to `DynamicResources`, unless the node advertises it.
     fn extended_on(&self, node: NodeView<'_>) -> impl Iterator<Item = &(&'a str, i64)> {
-        self.extended
-            .iter()
-            .filter(move |(name, _)| !self.from_classes.contains(name) || node.extended(name).0 > 0)
+        self.extended.iter().filter(move |(name, _)| {
+            !self.from_classes.contains(name) || extended_allocatable(node, name) > 0
+        })
     }
 
     /// Returns a status that lists every insufficient resource, in upstream's wording.
@@ -98,7 +103,7 @@ impl<'a> ResourceFitFilter<'a> {
         let exceeds_allocatable = milli_cpu > total.milli_cpu
             || memory > total.memory
             || ephemeral_storage > total.ephemeral_storage
-            || self.extended_on(node).any(|(name, request)| *request > node.extended(name).0);
+            || self.extended_on(node).any(|(name, request)| *request > extended_allocatable(node, name));
         let code = if exceeds_allocatable { Code::Unresolvable } else { Code::Unschedulable };
 
         // The fallback is unreachable: the comparison that rejected the node also yields a reason.

@@ -42,7 +42,10 @@ impl DryRunCache {
         }
         let stamp = run.stamp(node);
         let entry = &mut self.by_node[node.index()];
-        if stamp.is_none() || entry.as_ref().is_none_or(|entry| entry.stamp != stamp) {
+
+        // A result without a stamp is stored only for the current cycle, so two missing stamps are no match.
+        let is_valid = stamp.is_some() && entry.as_ref().is_some_and(|entry| entry.stamp == stamp);
+        if !is_valid {
             *entry = None;
         }
         let entry = entry.get_or_insert_with(|| {

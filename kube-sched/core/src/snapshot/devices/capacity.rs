@@ -75,11 +75,19 @@ pub(crate) struct DeviceShares {
 }
 
 impl DeviceShares {
-    /// Adds an allocation's share if `change` is 1, and removes it if it is -1.
-    pub(super) fn adjust(&mut self, result: &DeviceRequestAllocationResult, change: i32) {
-        self.count = self.count.saturating_add_signed(change);
+    /// Adds an allocation's share.
+    pub(super) fn add(&mut self, result: &DeviceRequestAllocationResult) {
+        self.count = self.count.saturating_add(1);
         for (name, amount) in result.consumed_capacity.iter().flatten() {
-            *self.consumed.entry(name.clone()).or_default() += parse(amount).nanos() * i128::from(change);
+            *self.consumed.entry(name.clone()).or_default() += parse(amount).nanos();
+        }
+    }
+
+    /// Removes an allocation's share.
+    pub(super) fn remove(&mut self, result: &DeviceRequestAllocationResult) {
+        self.count = self.count.saturating_sub(1);
+        for (name, amount) in result.consumed_capacity.iter().flatten() {
+            *self.consumed.entry(name.clone()).or_default() -= parse(amount).nanos();
         }
     }
 }

@@ -44,6 +44,13 @@ pub struct Devices {
     counts: DraObjectCounts,
 }
 
+/// Whether an allocation starts or stops holding its devices.
+#[derive(Clone, Copy)]
+enum UsageChange {
+    Allocate,
+    Release,
+}
+
 /// The numbers of claims, slices and in-flight allocations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct DraObjectCounts {
@@ -85,12 +92,12 @@ impl Devices {
 
         let claim = Arc::new(claim);
         let old = self.claims.insert(Arc::clone(&key), Arc::clone(&claim));
-        self.adjust_usage(allocation(&claim), 1);
+        self.adjust_usage(allocation(&claim), UsageChange::Allocate);
         let Some(old) = old else {
             self.counts.claims += 1;
             return ResourceClaimChange { created: true, ..ResourceClaimChange::default() };
         };
-        self.adjust_usage(allocation(&old), -1);
+        self.adjust_usage(allocation(&old), UsageChange::Release);
         ResourceClaimChange {
             created: false,
             deallocated: allocation(&old).is_some() && allocation(&claim).is_none(),
@@ -103,7 +110,7 @@ impl Devices {
         self.clear_pending(key);
         if let Some(claim) = self.claims.remove(key) {
             self.counts.claims -= 1;
-            self.adjust_usage(allocation(&claim), -1);
+            self.adjust_usage(allocation(&claim), UsageChange::Release);
         }
     }
 
@@ -211,7 +218,7 @@ impl Devices {
             let Some(allocation) = &planned.allocation else { continue };
             let key = claim_key(&planned.claim);
             self.clear_pending(&key);
-            self.adjust_usage(Some(allocation), 1);
+            self.adjust_usage(Some(allocation), UsageChange::Allocate);
             self.pending.insert(key, PendingAllocation::new(pod, planned, allocation.clone()));
             self.counts.pending += 1;
         }
@@ -237,18 +244,21 @@ impl Devices {
         }
         if let Some(pending) = self.pending.remove(claim) {
             self.counts.pending -= 1;
-            self.adjust_usage(Some(&pending.allocation), -1);
+            self.adjust_usage(Some(&pending.allocation), UsageChange::Release);
         }
     }
 
-    /// Counts an allocation's devices as used if `change` is 1, and as released if it is -1. Admin access uses nothing.
-    fn adjust_usage(&mut self, allocation: Option<&AllocationResult>, change: i32) {
+    /// Counts an allocation's devices as used or as released. Admin access uses nothing.
+    fn adjust_usage(&mut self, allocation: Option<&AllocationResult>, change: UsageChange) {
         let results = allocation.and_then(|allocation| allocation.devices.as_ref()?.results.as_deref());
         for result in results.unwrap_or_default().iter().filter(|result| result.admin_access != Some(true)) {
             let device = device_id(result);
             if result.share_id.is_some() {
                 let mut shares = self.shares.remove(&device).unwrap_or_default();
-                shares.adjust(result, change);
+                match change {
+                    UsageChange::Allocate => shares.add(result),
+                    UsageChange::Release => shares.remove(result),
+                }
                 if shares.count > 0 {
                     self.shares.insert(device.clone(), shares);
                 }
@@ -257,11 +267,14 @@ impl Devices {
         }
     }
 
-    fn adjust_ref_count(&mut self, device: DeviceId, change: i32) {
+    fn adjust_ref_count(&mut self, device: DeviceId, change: UsageChange) {
         let mut ref_counts = self.allocated.remove(&device.pool).unwrap_or_default();
         let all = Arc::make_mut(&mut ref_counts);
         let number = all.entry(Arc::clone(&device.name)).or_default();
-        *number = number.saturating_add_signed(change);
+        *number = match change {
+            UsageChange::Allocate => number.saturating_add(1),
+            UsageChange::Release => number.saturating_sub(1),
+        };
         if *number == 0 {
             all.remove(&device.name);
         }

@@ -105,14 +105,14 @@ impl CandidateDevice<'_> {
 
     pub(super) fn take(&mut self, claim: usize, request: &RequestAlternative<'_>) {
         match &mut self.shared {
-            Some(shared) => shared.adjust(&amounts(self.device, request).unwrap_or_default(), 1),
+            Some(shared) => shared.add_share(&amounts(self.device, request).unwrap_or_default()),
             None => self.holders |= claim_bit(claim),
         }
     }
 
     pub(super) fn release(&mut self, claim: usize, request: &RequestAlternative<'_>) {
         match &mut self.shared {
-            Some(shared) => shared.adjust(&amounts(self.device, request).unwrap_or_default(), -1),
+            Some(shared) => shared.remove_share(&amounts(self.device, request).unwrap_or_default()),
             None => self.holders &= !claim_bit(claim),
         }
     }

@@ -29,11 +29,19 @@ impl SharedDevice {
         self.remaining.iter().zip(amounts).all(|(remaining, amount)| amount <= remaining)
     }
 
-    /// Adds a share of these amounts if `change` is 1, and removes it if it is -1.
-    pub(super) fn adjust(&mut self, amounts: &[i128], change: i32) {
-        self.shares = self.shares.saturating_add_signed(change);
+    /// Adds an allocation that consumes these amounts.
+    pub(super) fn add_share(&mut self, amounts: &[i128]) {
+        self.shares = self.shares.saturating_add(1);
         for (remaining, amount) in self.remaining.iter_mut().zip(amounts) {
-            *remaining -= amount * i128::from(change);
+            *remaining -= amount;
+        }
+    }
+
+    /// Undoes [`add_share`](Self::add_share) when the search backtracks.
+    pub(super) fn remove_share(&mut self, amounts: &[i128]) {
+        self.shares = self.shares.saturating_sub(1);
+        for (remaining, amount) in self.remaining.iter_mut().zip(amounts) {
+            *remaining += amount;
         }
     }
 }
