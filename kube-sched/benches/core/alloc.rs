@@ -10,6 +10,8 @@ struct CountingAllocator;
 
 thread_local! {
     static COUNT: Cell<u64> = const { Cell::new(0) };
+    /// The arithmetic on this wraps, because a thread may free more than it has allocated, and an allocator must not
+    /// panic.
     static BYTES: Cell<usize> = const { Cell::new(0) };
 }
 

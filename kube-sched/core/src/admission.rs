@@ -132,23 +132,27 @@ impl PodAdmission {
         let class = match name {
             Some(name) => self.priority_classes.get(name),
             None if spec.priority.is_none() => self.default_priority_class(),
+            // The default class would contradict a priority that the caller has chosen.
             None => None,
         };
+
+        // The system classes exist in every cluster, even if the input lacks them.
         let system = SYSTEM_PRIORITIES.iter().find(|(system, _)| Some(*system) == name);
         let class_value = class.map(priority_of).or(system.map(|(_, value)| *value));
 
-        if let Some(given) = spec.priority {
-            if let Some(expected) = class_value
-                && given != expected
-            {
+        match (spec.priority, class_value) {
+            (Some(given), Some(expected)) if given != expected => {
                 return Err(Rejection::PriorityConflict { given, expected });
             }
-        } else if let Some(name) = name
-            && class_value.is_none()
-        {
-            return Err(Rejection::UnknownClass { kind: "PriorityClass", name: name.to_owned() });
-        } else {
-            spec.priority = Some(class_value.unwrap_or_default());
+            // A priority shows that the caller has applied the class, so that need not be known.
+            (Some(_), _) => {}
+            (None, Some(value)) => spec.priority = Some(value),
+            (None, None) => {
+                if let Some(name) = name {
+                    return Err(Rejection::UnknownClass { kind: "PriorityClass", name: name.to_owned() });
+                }
+                spec.priority = Some(0);
+            }
         }
 
         if is_unset(&spec.preemption_policy) {

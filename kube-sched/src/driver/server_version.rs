@@ -18,20 +18,26 @@ const UNKNOWN_VERSION: u32 = 0;
 /// Sends the server's minor version whenever it changes, until the receiver is dropped.
 pub(super) async fn follow(client: Client, changes: mpsc::Sender<WatchedChange>) {
     let cache = ServerVersionCache::default();
-    let mut last_sent = UNKNOWN_VERSION;
+    let mut last_sent = None;
 
     loop {
-        let minor = cache.minor(&client).await.unwrap_or_else(|error| {
-            tracing::debug!(%error, "failed to read the API server's version, keeping the last one");
-            last_sent
-        });
+        let minor = match cache.minor(&client).await {
+            Ok(UNKNOWN_VERSION) => None,
+            Ok(minor) => Some(minor),
+            Err(error) => {
+                tracing::debug!(%error, "failed to read the API server's version, keeping the last one");
+                None
+            }
+        };
 
-        if minor != last_sent && minor != UNKNOWN_VERSION {
+        if let Some(minor) = minor
+            && last_sent != Some(minor)
+        {
             let change = ObjectChange::from_fn(move |snapshot| set_version(snapshot, minor));
             if changes.send(WatchedChange::Object(change)).await.is_err() {
                 return;
             }
-            last_sent = minor;
+            last_sent = Some(minor);
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
     }

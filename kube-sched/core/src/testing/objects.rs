@@ -47,6 +47,8 @@ pub fn node(name: &str, extra: Value) -> NodeInfo {
 pub fn pod(name: &str, extra: Value) -> PodInfo {
     let mut pod = json!({"metadata": {"name": name, "namespace": "ns", "uid": name}, "spec": {"containers": [{"name": "c"}]}});
     merge(&mut pod, extra);
+
+    // Decoding may drop `spec.workloadRef`, so that is taken from the text, as for a watched pod.
     let text = pod.to_string();
     let mut pod = parse::<Pod>(pod);
     crate::workload::preserve_workload_ref(&mut pod, &text);
@@ -56,7 +58,14 @@ pub fn pod(name: &str, extra: Value) -> PodInfo {
 /// The chosen node, or the failure message without its PostFilter part.
 #[must_use]
 pub fn outcome(decision: &Decision) -> String {
-    let message = decision.message();
-    let first = message.find(". ").map_or(message.as_str(), |end| &message[..=end]).to_owned();
-    decision.node().map_or(first, ToString::to_string)
+    if let Some(node) = decision.node() {
+        return node.to_string();
+    }
+
+    // The PostFilter part follows the first sentence.
+    let mut message = decision.message();
+    if let Some(full_stop) = message.find(". ") {
+        message.truncate(full_stop + 1);
+    }
+    message
 }

@@ -87,14 +87,18 @@ struct WorkloadReplayState<'a> {
 impl WorkloadReplayState<'_> {
     fn schedule_pod(&mut self, pod: &PodInfo, replayed: &mut ReplayStats) {
         let decision = self.decide(pod, replayed);
-        let Some(preemption) = decision.preemption.clone() else { return self.reuse.recycle(decision) };
+        let preemption = decision.preemption.clone();
         self.reuse.recycle(decision);
+        let Some(preemption) = preemption else { return };
+
+        // There is no kubelet to wait for, so the victims go at once.
         let node: Arc<str> = self.snapshot.view(preemption.node).name().into();
         self.snapshot.nominate(Arc::new(pod.clone()), Arc::clone(&node));
         for victim in &preemption.victims {
             self.snapshot.remove_pod(victim);
         }
         replayed.victims += preemption.victims.len();
+
         // Schedule the preemptor again with `nominatedNodeName` set, as it would come back from the API server.
         let decision = self.decide(&pod.nominated_to(&node), replayed);
         self.reuse.recycle(decision);
