@@ -172,7 +172,17 @@ async fn image_fs_path(images: &dyn ImageService) -> Option<PathBuf> {
 
 /// Returns `None` if the runtime fails or does not answer in time.
 async fn image_usage(images: &dyn ImageService) -> Option<ImageUsage> {
-    tokio::time::timeout(IMAGE_FS_TIMEOUT, images.usage()).await.ok()?.ok()
+    match tokio::time::timeout(IMAGE_FS_TIMEOUT, images.usage()).await {
+        Ok(Ok(usage)) => Some(usage),
+        Ok(Err(error)) => {
+            tracing::debug!(%error, "failed to query the runtime's filesystems, assuming the kubelet's");
+            None
+        }
+        Err(_elapsed) => {
+            tracing::debug!("timed out querying the runtime's filesystems, assuming the kubelet's");
+            None
+        }
+    }
 }
 
 /// Reads the signals of nodefs, which holds `root`, and of imagefs. The other signals have no capacity.

@@ -39,6 +39,8 @@ pub(crate) struct Topology {
     pub(crate) nodes: BTreeMap<u32, NumaNode>,
 }
 
+/// Reads a file of sysfs or procfs. An unreadable one counts as empty, because which files exist depends on the kernel
+/// and the hardware.
 fn read(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap_or_default()
 }
@@ -67,6 +69,8 @@ impl Topology {
         let mut cpus = BTreeMap::new();
         for id in read_list(&system.join("cpu/online")) {
             let dir = system.join(format!("cpu/cpu{id}"));
+
+            // Where sysfs lacks a level, assume one NUMA node, one socket, one cache per socket and one thread per core.
             let node = node_by_cpu.get(&id).copied().unwrap_or(0);
             let socket = read_lowest_id(&dir.join("topology/core_siblings_list")).unwrap_or(0);
             let cache = read_lowest_id(&dir.join("cache/index3/shared_cpu_list")).unwrap_or(socket);

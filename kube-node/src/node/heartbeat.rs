@@ -192,6 +192,7 @@ impl NodeStatusUpdater {
                         wait = self.config.status_check;
                     }
                 }
+                // The failed update may have been stored after all, so retry soon and start by reading the Node.
                 Err(_) => {
                     reported = None;
                     wait = wait.min(self.config.status_check / 10);
@@ -231,11 +232,9 @@ impl NodeStatusUpdater {
 
         // Read the generation before listing the volumes, so that one that comes into use meanwhile does not
         // count as reported. If the listing fails, none does.
-        let mut volumes_generation = *self.attached.subscribe_in_use().borrow();
+        let volumes_generation = *self.attached.subscribe_in_use().borrow();
         let inputs = self.collect_status_inputs().await;
-        if inputs.volumes_in_use.is_none() {
-            volumes_generation = 0;
-        }
+        let has_listed_volumes = inputs.volumes_in_use.is_some();
 
         let mut status = object::status(&self.config, &self.machine, &inputs, &old, self.clock.now());
         HostMemory::read(&self.config).apply_to_status(&mut status);
@@ -264,13 +263,17 @@ impl NodeStatusUpdater {
         let is_unchanged = object::without_heartbeats(&old) == object::without_heartbeats(&status);
         if is_unchanged && last_report.elapsed() < self.config.status_report {
             *reported = Some(ReportedStatus { status: old, digest });
-            self.attached.mark_reported(volumes_generation);
+            if has_listed_volumes {
+                self.attached.mark_reported(volumes_generation);
+            }
             return Ok(inputs.is_ready());
         }
 
         let stored = self.patch_node_status(&old, &status).await?;
         self.attached.observe_node(&stored);
-        self.attached.mark_reported(volumes_generation);
+        if has_listed_volumes {
+            self.attached.mark_reported(volumes_generation);
+        }
         *last_report = Instant::now();
         self.record_status_events(&old, &status);
         *reported = Some(ReportedStatus { status, digest: NodeDigest::of(&stored) });
@@ -332,7 +335,10 @@ impl NodeStatusUpdater {
             message: error.to_string(),
             ..RuntimeInfo::default()
         });
-        let images = self.runtime.images().list().await.unwrap_or_default();
+        let images = self.runtime.images().list().await.unwrap_or_else(|error| {
+            tracing::debug!(%error, "failed to list the images; the Node reports none");
+            Vec::new()
+        });
         let pressure = *self.pressures.borrow();
         let volumes_in_use = self.volumes_in_use().await;
         NodeStatusInputs {

@@ -20,7 +20,11 @@ use crate::{
     },
 };
 
-const MIB: usize = 1 << 20;
+/// The most that one operation may fetch or build, however high the limit is.
+const MAX_OPERATION_BYTES: usize = 64 << 20;
+/// The bounds on the number of sets of fetched objects that one namespace holds at a time.
+const MIN_CONCURRENT_FETCHES: usize = 2;
+const MAX_CONCURRENT_FETCHES: usize = 16;
 
 /// The reason why a pod occupies the kubelet's memory.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,8 +58,11 @@ impl PodDataLimiter {
     pub(crate) fn new(config: &Config) -> Self {
         let limit = config.pod_data_limit;
         let allowance = limit / 4 / config.max_pods.max(1) as usize;
-        let fetches = Arc::new(KeyedSemaphores::new((limit / (64 * MIB)).clamp(2, 16)));
-        Self { limit, allowance, by_uid: Arc::default(), fetches }
+
+        // Fetched objects are not charged. Instead, a namespace gets as many permits as the largest fetches that fit
+        // within the limit.
+        let permits = (limit / MAX_OPERATION_BYTES).clamp(MIN_CONCURRENT_FETCHES, MAX_CONCURRENT_FETCHES);
+        Self { limit, allowance, by_uid: Arc::default(), fetches: Arc::new(KeyedSemaphores::new(permits)) }
     }
 
     /// Returns the budget for what one operation fetches or builds.
@@ -63,13 +70,15 @@ impl PodDataLimiter {
         ByteBudget::new(what, self.operation_limit())
     }
 
+    /// Returns the bytes that one operation may fetch or build: a quarter of the limit, up to a fixed maximum.
     pub(crate) fn operation_limit(&self) -> usize {
-        (self.limit / 4).min(64 * MIB)
+        (self.limit / 4).min(MAX_OPERATION_BYTES)
     }
 
     /// Waits until the namespace may hold another set of fetched objects. Each namespace has its own permits, so
     /// that none waits for another.
     pub(crate) async fn fetch_permit(&self, namespace: &str) -> Option<OwnedSemaphorePermit> {
+        // Acquiring fails only for a closed semaphore, and these are never closed.
         self.fetches.get(namespace).acquire_owned().await.ok()
     }
 

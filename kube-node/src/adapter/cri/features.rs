@@ -2,7 +2,6 @@
 //! so support is never assumed.
 
 use cri_client::v1;
-use kube_node_host::kernel::KernelVersion;
 
 use super::{CriRuntime, error::rpc_error};
 use crate::seam::{Mount, RuntimeCapabilities};
@@ -80,8 +79,8 @@ impl RuntimeFeatures {
     fn has_image_volumes(&self) -> bool {
         match self.version.runtime_name.as_str() {
             "embedded" => true,
-            "containerd" => self.runtime_version() >= KernelVersion(2, 1),
-            "cri-o" => self.runtime_version() >= KernelVersion(1, 31),
+            "containerd" => self.runtime_version() >= RuntimeVersion { major: 2, minor: 1 },
+            "cri-o" => self.runtime_version() >= RuntimeVersion { major: 1, minor: 31 },
             _ => false,
         }
     }
@@ -90,15 +89,32 @@ impl RuntimeFeatures {
     fn has_image_volume_sub_path(&self) -> bool {
         match self.version.runtime_name.as_str() {
             "embedded" => true,
-            "containerd" => self.runtime_version() >= KernelVersion(2, 2),
-            "cri-o" => self.runtime_version() >= KernelVersion(1, 33),
+            "containerd" => self.runtime_version() >= RuntimeVersion { major: 2, minor: 2 },
+            "cri-o" => self.runtime_version() >= RuntimeVersion { major: 1, minor: 33 },
             _ => false,
         }
     }
 
     /// Returns the runtime's major and minor version. An unparsable one counts as the oldest.
-    fn runtime_version(&self) -> KernelVersion {
-        self.version.runtime_version.trim_start_matches('v').parse().unwrap_or_default()
+    fn runtime_version(&self) -> RuntimeVersion {
+        RuntimeVersion::parse(&self.version.runtime_version).unwrap_or_default()
+    }
+}
+
+/// The part of a runtime's version that decides its features.
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
+struct RuntimeVersion {
+    major: u32,
+    minor: u32,
+}
+
+impl RuntimeVersion {
+    /// Parses the first two numbers of a version such as `v2.1.4` or `1.33.0-dev`.
+    fn parse(text: &str) -> Option<Self> {
+        let mut numbers = text.trim_start_matches('v').split(|c: char| !c.is_ascii_digit());
+        let major = numbers.next()?.parse().ok()?;
+        let minor = numbers.next()?.parse().ok()?;
+        Some(Self { major, minor })
     }
 }
 

@@ -12,6 +12,8 @@ use crate::config::Config;
 const MAX_SCARCE_PIDS: u64 = 4096;
 /// The most pods that are assumed to grow at once. Dividing by more would leave a pod too few PIDs to start.
 const MAX_GROWING_PODS: u64 = 16;
+/// One in this many of the pods' PIDs is [reserved](PidBudget::reserved).
+const RESERVED_DIVISOR: u64 = 16;
 /// The namespace of the control plane and of node agents, which are never evicted for taking too much.
 const SYSTEM_NAMESPACE: &str = "kube-system";
 
@@ -44,7 +46,7 @@ impl PidBudget {
             return None;
         }
 
-        let reserved = all / 16;
+        let reserved = all / RESERVED_DIVISOR;
         Some(Self {
             pod_limit: pod_pids_limit(config, pids)?.unsigned_abs(),
             reserved,

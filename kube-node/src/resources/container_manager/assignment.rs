@@ -9,7 +9,7 @@ use crate::{
     pod::{spec::pod_ref, termination::PodRejection},
     resources::resource_managers::{PodPlan, Rejection, needs_assignment},
     seam::Resources,
-    state::metrics::ResourceCounter,
+    state::metrics::{Alignment, ResourceCounter},
 };
 
 impl ContainerManager {
@@ -92,7 +92,7 @@ impl ContainerManager {
             if !assignment.cpus.is_empty() {
                 self.metrics.count_resource_event(ResourceCounter::CpuRequests);
                 if policies.full_cores_only {
-                    self.metrics.count_resource_event(ResourceCounter::Aligned("container", "physical_cpu"));
+                    self.metrics.count_resource_event(ResourceCounter::Aligned(Alignment::ContainerToCores));
                 }
             }
             if !assignment.memory.nodes.is_empty() {
@@ -105,7 +105,7 @@ impl ContainerManager {
             let is_pod_scope = policies.topology_scope == TopologyManagerScope::Pod;
             let aligned = if is_pod_scope { plan.affinities.len().min(1) } else { plan.affinities.len() };
             for _ in 0..aligned {
-                self.metrics.count_resource_event(ResourceCounter::Aligned(self.scope_label(), "numa_node"));
+                self.metrics.count_resource_event(ResourceCounter::Aligned(self.numa_alignment()));
             }
         }
     }
@@ -119,13 +119,13 @@ impl ContainerManager {
         let policy = &self.config.resource_policies.topology_manager;
         let counters = match rejection {
             Rejection::Topology if *policy == TopologyManagerPolicy::SingleNumaNode => {
-                vec![TopologyErrors, Misaligned(self.scope_label(), "numa_node")]
+                vec![TopologyErrors, Misaligned(self.numa_alignment())]
             }
             Rejection::Topology => vec![TopologyErrors],
             Rejection::TooFewCpus { .. } => vec![CpuRequests, CpuErrors],
             Rejection::TooLittleMemory => vec![MemoryRequests, MemoryErrors],
             Rejection::PartialCore { .. } | Rejection::TooFewCores { .. } => {
-                vec![CpuRequests, CpuErrors, Misaligned("container", "physical_cpu")]
+                vec![CpuRequests, CpuErrors, Misaligned(Alignment::ContainerToCores)]
             }
         };
         for counter in counters {
@@ -133,12 +133,12 @@ impl ContainerManager {
         }
     }
 
-    /// Returns the topology manager's scope as a metric label.
-    fn scope_label(&self) -> &'static str {
+    /// Returns the alignment to a NUMA node in the topology manager's scope.
+    fn numa_alignment(&self) -> Alignment {
         if self.config.resource_policies.topology_scope == TopologyManagerScope::Pod {
-            "pod"
+            Alignment::PodToNumaNode
         } else {
-            "container"
+            Alignment::ContainerToNumaNode
         }
     }
 }

@@ -110,7 +110,15 @@ fn prepend<'a, T: Clone + 'a, K: Ord>(
     key: impl Fn(&T) -> K,
 ) -> Vec<T> {
     let mut keys: BTreeSet<K> = own.iter().map(&key).collect();
-    added.filter(|item| keys.insert(key(item))).cloned().chain(own).collect()
+    let mut merged = Vec::with_capacity(own.len());
+    for item in added {
+        let is_new = keys.insert(key(item));
+        if is_new {
+            merged.push(item.clone());
+        }
+    }
+    merged.extend(own);
+    merged
 }
 
 #[cfg(test)]

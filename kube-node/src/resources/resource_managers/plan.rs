@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::request::DeviceInventory;
 pub(crate) use self::request::needs_assignment;
-use self::request::{Request, container_requests, peak_amounts, pod_request};
+use self::request::{Request, Usage, container_requests, peak_amounts, pod_request};
 use super::hints::{self, Hints};
 use super::layout::Layout;
 use super::{MemoryBlock, Units, cpu, memory};
@@ -108,7 +108,7 @@ fn peak_memory(pod: &[Assignment]) -> Vec<MemoryBlock> {
         let containers = pod
             .iter()
             .filter(|assignment| assignment.memory.nodes == nodes)
-            .map(|assignment| (assignment.is_init, &assignment.memory.amounts));
+            .map(|assignment| Usage { is_init: assignment.is_init, amount: &assignment.memory.amounts });
         blocks.push(MemoryBlock { nodes, amounts: peak_amounts(containers) });
     }
     blocks

@@ -113,11 +113,18 @@ impl FakeRuntimeState {
     }
 
     fn allocate_ip(&mut self, cidr: &IpNet, used: &HashSet<IpAddr>) -> Result<IpAddr> {
+        /// The offset of the first pod IP, after the network and gateway addresses.
+        const FIRST_OFFSET: u128 = 2;
+        /// The number of addresses that are not allocated: those two, and the broadcast address.
+        const RESERVED: u128 = 3;
+
+        // The cap keeps the shift from overflowing for `::/0`.
         let bits = u32::from(cidr.max_prefix_len() - cidr.prefix_len()).min(64);
-        // The network, gateway and broadcast addresses are not allocated.
-        let usable = (1u128 << bits).saturating_sub(3).max(1);
+        let usable = (1u128 << bits).saturating_sub(RESERVED).max(1);
+
+        // One attempt more than there are used addresses finds a free one, unless the CIDR is full.
         for _ in 0..=used.len() {
-            let offset = 2 + self.next_address % usable;
+            let offset = FIRST_OFFSET + self.next_address % usable;
             self.next_address += 1;
             let address = offset_address(cidr.network(), offset);
             if !used.contains(&address) {

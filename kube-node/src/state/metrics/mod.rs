@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 pub(crate) use probes::ProbeLabels;
-pub(crate) use resource_managers::{CpuPools, ResourceCounter};
+pub(crate) use resource_managers::{Alignment, CpuPools, ResourceCounter};
 pub(crate) use selinux::{SeLinuxMetric, SeLinuxProblem, SeLinuxVolume};
 pub(crate) use volumes::VolumeMetrics;
 

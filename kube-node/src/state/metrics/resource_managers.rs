@@ -17,10 +17,30 @@ pub(crate) enum ResourceCounter {
     MemoryRequests,
     MemoryErrors,
     TopologyErrors,
-    /// An allocation with a guaranteed alignment, by scope and boundary.
-    Aligned(&'static str, &'static str),
+    /// An allocation with a guaranteed alignment.
+    Aligned(Alignment),
     /// A rejection for want of that alignment.
-    Misaligned(&'static str, &'static str),
+    Misaligned(Alignment),
+}
+
+/// An alignment that a policy guarantees: of a container or a pod, to physical cores or to a NUMA node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Alignment {
+    ContainerToCores,
+    ContainerToNumaNode,
+    PodToNumaNode,
+}
+
+impl Alignment {
+    const ALL: [Self; 3] = [Self::ContainerToCores, Self::ContainerToNumaNode, Self::PodToNumaNode];
+
+    fn labels(self) -> [(&'static str, &'static str); 2] {
+        match self {
+            Self::ContainerToCores => [("boundary", "physical_cpu"), ("scope", "container")],
+            Self::ContainerToNumaNode => [("boundary", "numa_node"), ("scope", "container")],
+            Self::PodToNumaNode => [("boundary", "numa_node"), ("scope", "pod")],
+        }
+    }
 }
 
 /// The numbers of CPUs in the shared pool, and of exclusive CPUs by NUMA node.
@@ -30,18 +50,40 @@ pub(crate) struct CpuPools {
     pub(crate) exclusive: BTreeMap<u32, usize>,
 }
 
-#[rustfmt::skip]
-const COUNTERS: [(ResourceCounter, &str, &str); 5] = [
-    (ResourceCounter::CpuRequests, "kubelet_cpu_manager_pinning_requests_total", "[ALPHA] Requests for exclusive CPUs"),
-    (ResourceCounter::CpuErrors, "kubelet_cpu_manager_pinning_errors_total", "[ALPHA] Those that failed"),
-    (ResourceCounter::MemoryRequests, "kubelet_memory_manager_pinning_requests_total", "[ALPHA] Requests for pinned memory"),
-    (ResourceCounter::MemoryErrors, "kubelet_memory_manager_pinning_errors_total", "[ALPHA] Those that failed"),
-    (ResourceCounter::TopologyErrors, "kubelet_topology_manager_admission_errors_total", "[ALPHA] Pods that could not be aligned"),
-];
+/// Describes how a counter without labels is exposed.
+struct CounterDesc {
+    counter: ResourceCounter,
+    name: &'static str,
+    help: &'static str,
+}
 
-/// The scopes and boundaries of alignment.
-const ALIGNMENTS: [(&str, &str); 3] =
-    [("container", "physical_cpu"), ("container", "numa_node"), ("pod", "numa_node")];
+const COUNTERS: [CounterDesc; 5] = [
+    CounterDesc {
+        counter: ResourceCounter::CpuRequests,
+        name: "kubelet_cpu_manager_pinning_requests_total",
+        help: "[ALPHA] Requests for exclusive CPUs",
+    },
+    CounterDesc {
+        counter: ResourceCounter::CpuErrors,
+        name: "kubelet_cpu_manager_pinning_errors_total",
+        help: "[ALPHA] Those that failed",
+    },
+    CounterDesc {
+        counter: ResourceCounter::MemoryRequests,
+        name: "kubelet_memory_manager_pinning_requests_total",
+        help: "[ALPHA] Requests for pinned memory",
+    },
+    CounterDesc {
+        counter: ResourceCounter::MemoryErrors,
+        name: "kubelet_memory_manager_pinning_errors_total",
+        help: "[ALPHA] Those that failed",
+    },
+    CounterDesc {
+        counter: ResourceCounter::TopologyErrors,
+        name: "kubelet_topology_manager_admission_errors_total",
+        help: "[ALPHA] Pods that could not be aligned",
+    },
+];
 
 #[derive(Debug)]
 pub(super) struct ResourceManagerMetrics {
@@ -77,7 +119,7 @@ impl KubeletMetrics {
 
 impl ResourceManagerMetrics {
     pub(super) fn render(&self, text: &mut TextEncoder) {
-        for (counter, name, help) in COUNTERS {
+        for CounterDesc { counter, name, help } in COUNTERS {
             text.single(name, Counter, help, self.count(counter));
         }
 
@@ -113,13 +155,9 @@ impl ResourceManagerMetrics {
         self.counters.get(&counter).copied().unwrap_or(0)
     }
 
-    fn render_alignments(
-        &self,
-        text: &mut TextEncoder,
-        counter: fn(&'static str, &'static str) -> ResourceCounter,
-    ) {
-        for (scope, boundary) in ALIGNMENTS {
-            text.sample(&[("boundary", boundary), ("scope", scope)], self.count(counter(scope, boundary)));
+    fn render_alignments(&self, text: &mut TextEncoder, counter: fn(Alignment) -> ResourceCounter) {
+        for alignment in Alignment::ALL {
+            text.sample(&alignment.labels(), self.count(counter(alignment)));
         }
     }
 

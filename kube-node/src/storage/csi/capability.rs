@@ -4,33 +4,24 @@ use std::collections::BTreeMap;
 
 use tonic::{Code, Status};
 
-use super::messages::{Empty, EnumWrapperMessage, MountVolume, VolumeCapability};
+use super::messages::{CsiAccessMode, Empty, EnumWrapperMessage, MountVolume, VolumeCapability};
 use crate::{
     Error,
     seam::{AccessMode, Secrets, VolumeOptions},
 };
 
-// The values of CSI's `VolumeCapability.AccessMode.Mode`.
-const SINGLE_NODE_WRITER: i32 = 1;
-const SINGLE_NODE_READER_ONLY: i32 = 2;
-const MULTI_NODE_READER_ONLY: i32 = 3;
-const MULTI_NODE_SINGLE_WRITER: i32 = 4;
-const MULTI_NODE_MULTI_WRITER: i32 = 5;
-pub(super) const SINGLE_NODE_SINGLE_WRITER: i32 = 6;
-const SINGLE_NODE_MULTI_WRITER: i32 = 7;
-
 /// Builds a CSI volume capability. `multi_writer` is whether the driver has the `SINGLE_NODE_MULTI_WRITER`
 /// capability.
 pub(super) fn encode(options: &VolumeOptions, mount: MountVolume, multi_writer: bool) -> VolumeCapability {
-    let value = match options.access_mode {
-        AccessMode::ReadOnlyMany => MULTI_NODE_READER_ONLY,
-        AccessMode::ReadWriteMany => MULTI_NODE_MULTI_WRITER,
-        AccessMode::ReadWriteOnce if multi_writer => SINGLE_NODE_MULTI_WRITER,
-        AccessMode::ReadWriteOncePod if multi_writer => SINGLE_NODE_SINGLE_WRITER,
+    let mode = match options.access_mode {
+        AccessMode::ReadOnlyMany => CsiAccessMode::MultiNodeReaderOnly,
+        AccessMode::ReadWriteMany => CsiAccessMode::MultiNodeMultiWriter,
+        AccessMode::ReadWriteOnce if multi_writer => CsiAccessMode::SingleNodeMultiWriter,
+        AccessMode::ReadWriteOncePod if multi_writer => CsiAccessMode::SingleNodeSingleWriter,
         // The driver does not distinguish one pod from several on a node.
-        _ => SINGLE_NODE_WRITER,
+        _ => CsiAccessMode::SingleNodeWriter,
     };
-    let access_mode = Some(EnumWrapperMessage { value });
+    let access_mode = Some(EnumWrapperMessage { value: mode.into() });
 
     if options.block {
         VolumeCapability { block: Some(Empty {}), mount: None, access_mode }
@@ -47,13 +38,18 @@ pub(super) fn decode(
 ) -> Result<(VolumeOptions, MountVolume), Status> {
     let capability = capability.ok_or_else(|| Status::invalid_argument("volume_capability is required"))?;
 
+    let number = capability.access_mode.unwrap_or_default().value;
     let mut options = VolumeOptions::default();
-    options.access_mode = match capability.access_mode.unwrap_or_default().value {
-        SINGLE_NODE_WRITER | SINGLE_NODE_READER_ONLY | SINGLE_NODE_MULTI_WRITER => AccessMode::ReadWriteOnce,
-        SINGLE_NODE_SINGLE_WRITER => AccessMode::ReadWriteOncePod,
-        MULTI_NODE_READER_ONLY => AccessMode::ReadOnlyMany,
-        MULTI_NODE_SINGLE_WRITER | MULTI_NODE_MULTI_WRITER => AccessMode::ReadWriteMany,
-        _ => return Err(Status::invalid_argument("access_mode is required")),
+    options.access_mode = match CsiAccessMode::try_from(number).unwrap_or(CsiAccessMode::Unknown) {
+        CsiAccessMode::SingleNodeWriter
+        | CsiAccessMode::SingleNodeReaderOnly
+        | CsiAccessMode::SingleNodeMultiWriter => AccessMode::ReadWriteOnce,
+        CsiAccessMode::SingleNodeSingleWriter => AccessMode::ReadWriteOncePod,
+        CsiAccessMode::MultiNodeReaderOnly => AccessMode::ReadOnlyMany,
+        CsiAccessMode::MultiNodeSingleWriter | CsiAccessMode::MultiNodeMultiWriter => {
+            AccessMode::ReadWriteMany
+        }
+        CsiAccessMode::Unknown => return Err(Status::invalid_argument("access_mode is required")),
     };
     options.block = capability.block.is_some();
     options.publish_context = publish_context;

@@ -8,7 +8,7 @@ use prost::Message;
 use tonic::{Code, Status};
 
 use super::capability;
-use super::messages::{self as m, Empty, MountVolume, VolumeCapability};
+use super::messages::{self as m, Empty, MountVolume, NodeCapability, UsageUnit, VolumeCapability};
 use crate::{
     Error, Result,
     host::{blocking::blocking, files::is_same_file, rpc::PluginConnection},
@@ -27,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 pub struct CsiPlugin {
     socket: PathBuf,
     name: String,
-    capabilities: Vec<i32>,
+    capabilities: Vec<NodeCapability>,
     /// The kubelet's root directory, and the path under which the driver sees it.
     root_alias: Option<(PathBuf, PathBuf)>,
 }
@@ -48,8 +48,13 @@ impl CsiPlugin {
     pub(crate) async fn connect_registered(name: String, socket: PathBuf) -> Result<Self> {
         let plugin = Self { socket, name, capabilities: Vec::new(), root_alias: None };
         let all: m::CapabilitiesResponse = plugin.rpc("/csi.v1.Node/NodeGetCapabilities", Empty {}).await?;
-        let capabilities =
-            all.capabilities.into_iter().filter_map(|capability| Some(capability.kind?.value)).collect();
+
+        // The capabilities that this client has no use for are left out.
+        let capabilities = all
+            .capabilities
+            .into_iter()
+            .filter_map(|capability| NodeCapability::try_from(capability.kind?.value).ok())
+            .collect();
         Ok(Self { capabilities, ..plugin })
     }
 
@@ -71,10 +76,14 @@ impl CsiPlugin {
     }
 
     fn staging_path(&self, path: &Path) -> String {
-        if self.has_capability(m::STAGE_UNSTAGE_VOLUME) { self.driver_path(path) } else { String::new() }
+        if self.has_capability(NodeCapability::StageUnstageVolume) {
+            self.driver_path(path)
+        } else {
+            String::new()
+        }
     }
 
-    fn has_capability(&self, capability: i32) -> bool {
+    fn has_capability(&self, capability: NodeCapability) -> bool {
         self.capabilities.contains(&capability)
     }
 
@@ -86,12 +95,12 @@ impl CsiPlugin {
         group: Option<i64>,
     ) -> Option<VolumeCapability> {
         let volume_mount_group = match group {
-            Some(id) if self.has_capability(m::VOLUME_MOUNT_GROUP) => id.to_string(),
+            Some(id) if self.has_capability(NodeCapability::VolumeMountGroup) => id.to_string(),
             _ => String::new(),
         };
         let mount =
             MountVolume { fs_type: fs_type.to_owned(), mount_flags: flags.to_vec(), volume_mount_group };
-        Some(capability::encode(options, mount, self.has_capability(m::SINGLE_NODE_MULTI_WRITER)))
+        Some(capability::encode(options, mount, self.has_capability(NodeCapability::SingleNodeMultiWriter)))
     }
 
     async fn call_raw<A: Message + Default + 'static>(
@@ -135,8 +144,8 @@ impl StoragePlugin for CsiPlugin {
 
     fn capabilities(&self) -> StorageCapabilities {
         StorageCapabilities {
-            fs_group: self.has_capability(m::VOLUME_MOUNT_GROUP),
-            expansion: self.has_capability(m::EXPAND_VOLUME),
+            fs_group: self.has_capability(NodeCapability::VolumeMountGroup),
+            expansion: self.has_capability(NodeCapability::ExpandVolume),
             // CSI has no flags for these: a driver refuses a request that it cannot honour.
             read_only: true,
             block: true,
@@ -144,7 +153,7 @@ impl StoragePlugin for CsiPlugin {
     }
 
     async fn stage(&self, request: &StageVolume) -> Result<()> {
-        if !self.has_capability(m::STAGE_UNSTAGE_VOLUME) {
+        if !self.has_capability(NodeCapability::StageUnstageVolume) {
             return Ok(());
         }
         let StageVolume { volume, options, .. } = request;
@@ -165,7 +174,7 @@ impl StoragePlugin for CsiPlugin {
     }
 
     async fn unstage(&self, volume: &VolumeRef, staging_path: &Path) -> Result<()> {
-        if !self.has_capability(m::STAGE_UNSTAGE_VOLUME) {
+        if !self.has_capability(NodeCapability::StageUnstageVolume) {
             return Ok(());
         }
         self.tear_down("/csi.v1.Node/NodeUnstageVolume", volume, staging_path).await
@@ -199,15 +208,15 @@ impl StoragePlugin for CsiPlugin {
     }
 
     async fn stats(&self, volume: &VolumeRef, path: &Path) -> Result<VolumeStats> {
-        if !self.has_capability(m::GET_VOLUME_STATS) {
+        if !self.has_capability(NodeCapability::GetVolumeStats) {
             return Err(Error::Unsupported("NodeGetVolumeStats"));
         }
         let request = m::VolumePathRequest { volume_id: volume.id.clone(), path: self.driver_path(path) };
         let stats: m::NodeGetVolumeStatsResponse =
             self.rpc("/csi.v1.Node/NodeGetVolumeStats", request).await?;
 
-        let bytes = usage_in(&stats, m::BYTES);
-        let inodes = usage_in(&stats, m::INODES);
+        let bytes = usage_in(&stats, UsageUnit::Bytes);
+        let inodes = usage_in(&stats, UsageUnit::Inodes);
         Ok(VolumeStats {
             capacity_bytes: bytes.total.try_into().unwrap_or(0),
             used_bytes: bytes.used.try_into().unwrap_or(0),
@@ -246,8 +255,8 @@ impl StoragePlugin for CsiPlugin {
 }
 
 /// Returns the usage in `unit`, which is zero if the driver does not report it.
-fn usage_in(stats: &m::NodeGetVolumeStatsResponse, unit: i32) -> m::VolumeUsage {
-    stats.usage.iter().find(|usage| usage.unit == unit).cloned().unwrap_or_default()
+fn usage_in(stats: &m::NodeGetVolumeStatsResponse, unit: UsageUnit) -> m::VolumeUsage {
+    stats.usage.iter().find(|usage| usage.unit == i32::from(unit)).cloned().unwrap_or_default()
 }
 
 /// Checks that a mount made at the driver's path is visible at the kubelet's path. Otherwise the pod would

@@ -16,9 +16,8 @@ use crate::{
     seam::{NewVolume, StoragePlugin, VolumeProvisioner},
 };
 
-// The RPC capabilities of the CSI `Controller` service.
-const CREATE_DELETE_VOLUME: i32 = 1;
-const SINGLE_NODE_MULTI_WRITER: i32 = 13;
+const CAPABILITIES: [m::ControllerCapability; 2] =
+    [m::ControllerCapability::CreateDeleteVolume, m::ControllerCapability::SingleNodeMultiWriter];
 
 #[derive(Clone)]
 pub(super) struct ControllerService {
@@ -39,9 +38,7 @@ impl ControllerService {
         request: http::Request<Incoming>,
     ) -> http::Response<Body> {
         match method.strip_prefix("/csi.v1.Controller/") {
-            Some("ControllerGetCapabilities") => {
-                reply_with(request, capabilities(&[CREATE_DELETE_VOLUME, SINGLE_NODE_MULTI_WRITER])).await
-            }
+            Some("ControllerGetCapabilities") => reply_with(request, capabilities(&CAPABILITIES)).await,
             Some("CreateVolume") => unary(request, |req| self.create(req)).await,
             Some("DeleteVolume") => unary(request, |req| self.delete(req)).await,
             Some("ValidateVolumeCapabilities") => unary(request, |req| self.validate(req)).await,

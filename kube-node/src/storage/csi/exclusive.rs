@@ -6,8 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tonic::Status;
 
-use super::capability::SINGLE_NODE_SINGLE_WRITER;
-use super::messages::{self as m, Empty};
+use super::messages::{self as m, CsiAccessMode, Empty};
 use super::node;
 use super::server::RpcResult;
 use crate::seam::StoragePlugin;
@@ -24,7 +23,7 @@ impl SingleWriterVolumes {
         request: m::NodePublishVolumeRequest,
     ) -> RpcResult<Empty> {
         let mode = request.capability.as_ref().and_then(|capability| capability.access_mode.as_ref());
-        if mode.is_none_or(|mode| mode.value != SINGLE_NODE_SINGLE_WRITER) {
+        if mode.is_none_or(|mode| mode.value != i32::from(CsiAccessMode::SingleNodeSingleWriter)) {
             return node::publish(plugin, request).await;
         }
         let id = request.volume_id.clone();

@@ -82,15 +82,15 @@ pub(super) async fn stats(
 ) -> RpcResult<m::NodeGetVolumeStatsResponse> {
     let (volume, path) = volume_and_path(req)?;
     let stats = plugin.stats(&volume, &path).await.map_err(status_from_error)?;
-    let bytes = volume_usage(m::BYTES, stats.capacity_bytes, stats.used_bytes);
-    let inodes = volume_usage(m::INODES, stats.inodes, stats.inodes_used);
+    let bytes = volume_usage(m::UsageUnit::Bytes, stats.capacity_bytes, stats.used_bytes);
+    let inodes = volume_usage(m::UsageUnit::Inodes, stats.inodes, stats.inodes_used);
     Ok(m::NodeGetVolumeStatsResponse { usage: vec![bytes, inodes] })
 }
 
-fn volume_usage(unit: i32, total: u64, used: u64) -> m::VolumeUsage {
+fn volume_usage(unit: m::UsageUnit, total: u64, used: u64) -> m::VolumeUsage {
     let total = i64::try_from(total).unwrap_or(i64::MAX);
     let used = i64::try_from(used).unwrap_or(i64::MAX);
-    m::VolumeUsage { available: (total - used).max(0), total, used, unit }
+    m::VolumeUsage { available: (total - used).max(0), total, used, unit: unit.into() }
 }
 
 pub(super) async fn expand(plugin: &dyn StoragePlugin, req: m::NodeExpandVolumeRequest) -> RpcResult<Empty> {

@@ -129,15 +129,15 @@ impl CsiServer {
     async fn plugin_capabilities(&self) -> RpcResult<m::CapabilitiesResponse> {
         let mut services = Vec::new();
         if self.controller.is_some() {
-            services.push(m::CONTROLLER_SERVICE);
+            services.push(m::PluginCapability::ControllerService);
         }
         if node_info(&*self.plugin).await?.accessible_topology.is_some() {
-            services.push(m::VOLUME_ACCESSIBILITY_CONSTRAINTS);
+            services.push(m::PluginCapability::VolumeAccessibilityConstraints);
         }
 
         let mut response = capabilities(&services);
         if self.plugin.capabilities().expansion {
-            let online = m::EnumWrapperMessage { value: m::ONLINE_EXPANSION };
+            let online = m::EnumWrapperMessage { value: m::VolumeExpansion::Online.into() };
             response.capabilities.push(m::ServiceCapability { kind: None, volume_expansion: Some(online) });
         }
         Ok(response)
@@ -145,23 +145,27 @@ impl CsiServer {
 
     fn node_capabilities(&self) -> m::CapabilitiesResponse {
         let supported = self.plugin.capabilities();
-        let mut kinds = vec![m::STAGE_UNSTAGE_VOLUME, m::GET_VOLUME_STATS, m::SINGLE_NODE_MULTI_WRITER];
+        let mut kinds = vec![
+            m::NodeCapability::StageUnstageVolume,
+            m::NodeCapability::GetVolumeStats,
+            m::NodeCapability::SingleNodeMultiWriter,
+        ];
         if supported.expansion {
-            kinds.push(m::EXPAND_VOLUME);
+            kinds.push(m::NodeCapability::ExpandVolume);
         }
         if supported.fs_group {
-            kinds.push(m::VOLUME_MOUNT_GROUP);
+            kinds.push(m::NodeCapability::VolumeMountGroup);
         }
         capabilities(&kinds)
     }
 }
 
 /// Builds the response that announces these capabilities of a service.
-pub(super) fn capabilities(kinds: &[i32]) -> m::CapabilitiesResponse {
+pub(super) fn capabilities<K: Copy + Into<i32>>(kinds: &[K]) -> m::CapabilitiesResponse {
     let capabilities = kinds
         .iter()
-        .map(|&value| m::ServiceCapability {
-            kind: Some(m::EnumWrapperMessage { value }),
+        .map(|&kind| m::ServiceCapability {
+            kind: Some(m::EnumWrapperMessage { value: kind.into() }),
             volume_expansion: None,
         })
         .collect();

@@ -19,7 +19,7 @@ const ATTACH_TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Debug, Clone, Default)]
 pub(crate) struct AttachedVolumes {
     /// A generation counter that increases whenever the set of volumes in use changes.
-    subscribe_in_use: watch::Sender<u64>,
+    in_use_generation: watch::Sender<u64>,
     state: watch::Sender<NodeAttachmentState>,
 }
 
@@ -27,7 +27,9 @@ pub(crate) struct AttachedVolumes {
 struct NodeAttachmentState {
     /// The value of the volumes-in-use change counter that the last reported Node status reflects.
     reported_generation: u64,
+    /// The resourceVersion of the newest Node seen. Nodes arrive from both the watch and status updates, in any order.
     version: u64,
+    /// The names in that Node's `volumesAttached`.
     volumes: BTreeSet<String>,
 }
 
@@ -35,7 +37,7 @@ impl AttachedVolumes {
     /// Subscribes to changes of the volumes in use. Pass the received generation to
     /// [`mark_reported`](Self::mark_reported).
     pub(crate) fn subscribe_in_use(&self) -> watch::Receiver<u64> {
-        self.subscribe_in_use.subscribe()
+        self.in_use_generation.subscribe()
     }
 
     /// Records that the Node status lists the volumes that were in use when the change counter was at `generation`.
@@ -63,14 +65,16 @@ impl AttachedVolumes {
 
     /// Triggers an immediate node status update with the volumes in use.
     pub(super) fn notify_in_use_changed(&self) {
-        self.subscribe_in_use.send_modify(|generation| *generation += 1);
+        self.in_use_generation.send_modify(|generation| *generation += 1);
     }
 
     /// Waits until a volume that has just been marked as in use is attached.
     pub(super) async fn wait(&self, volume: &str) -> Result<()> {
         let mut state = self.state.subscribe();
         self.notify_in_use_changed();
-        let generation = *self.subscribe_in_use.borrow();
+
+        // A status of an earlier generation may lack this volume, so the controller could still detach it.
+        let generation = *self.in_use_generation.borrow();
         let attached =
             state.wait_for(|state| state.reported_generation >= generation && state.volumes.contains(volume));
         match timeout(ATTACH_TIMEOUT, attached).await {

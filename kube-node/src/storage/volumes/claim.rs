@@ -49,7 +49,8 @@ impl BoundClaim {
         }
     }
 
-    /// Reads the record of a PVC that the pod has mounted.
+    /// Reads the record of a PVC that the pod has mounted. An unreadable record counts as none, because a mount
+    /// does not depend on it: the PVC as fetched is used then.
     async fn mounted(dirs: &PodDirs, name: &str) -> Result<Option<Self>> {
         let path = Self::record_path(dirs, name);
         let text = blocking(move || Ok(std::fs::read(path).unwrap_or_default())).await?;
@@ -108,6 +109,7 @@ impl BoundClaim {
     pub(super) fn is_provisioned_at(&self, path: &Path) -> bool {
         let is_provisioned = match &self.provisioner {
             Some(provisioner) => provisioner == LOCAL_PROVISIONER,
+            // An earlier release's record lacks the provisioner, which leaves only the generated name to go by.
             None => self.name.starts_with("pvc-"),
         };
         is_provisioned && path.ends_with(&self.name)

@@ -112,11 +112,17 @@ fn within_node_share(size_limit: Option<i64>, pod: &Pod, fields: &DownwardApiCon
     if is_limited_to_share(pod, node) {
         return size_limit;
     }
+
     let share = pod_share(pod, node);
-    Some(size_limit.map_or(share / unlimited_volumes(pod), |size| size.min(share)))
+    match size_limit {
+        Some(size) => Some(size.min(share)),
+        // The pod's volumes without a `sizeLimit` divide the share among them.
+        None => Some(share / unlimited_volumes(pod)),
+    }
 }
 
-/// Returns the part of a node's `allocatable` memory that emptyDirs may take without a request.
+/// Returns the part of a node's `allocatable` memory that emptyDirs may take without a request. It leaves 768 MiB to
+/// other pods, or two thirds on a node that is too small for that.
 pub(super) fn node_share(allocatable: i64) -> i64 {
     const LEFT_TO_OTHERS: i64 = 768 << 20;
     (allocatable / 3).max(allocatable - LEFT_TO_OTHERS)

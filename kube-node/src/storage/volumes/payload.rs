@@ -102,12 +102,12 @@ pub(super) fn payload(
     if let Some(source) = &volume.config_map {
         let mode = source.default_mode.unwrap_or(DEFAULT_MODE);
         let keys = KeyToPathSelection::new(source.items.as_deref(), mode, source.optional);
-        keys.add_files("configmap", &source.name, config_map_data(inputs, &source.name), &mut out)?;
+        keys.add_files(SourceKind::ConfigMap, &source.name, inputs, &mut out)?;
     } else if let Some(source) = &volume.secret {
-        let name = source.secret_name.clone().unwrap_or_default();
+        let name = source.secret_name.as_deref().unwrap_or_default();
         let mode = source.default_mode.unwrap_or(DEFAULT_MODE);
         let keys = KeyToPathSelection::new(source.items.as_deref(), mode, source.optional);
-        keys.add_files("secret", &name, secret_data(inputs, &name), &mut out)?;
+        keys.add_files(SourceKind::Secret, name, inputs, &mut out)?;
     } else if let Some(source) = &volume.downward_api {
         let mode = source.default_mode.unwrap_or(DEFAULT_MODE);
         add_downward_api(pod, source.items.as_deref().unwrap_or_default(), mode, inputs, &mut out)?;
@@ -170,11 +170,11 @@ fn add_projection(
 ) -> Result<()> {
     if let Some(source) = &part.config_map {
         let keys = KeyToPathSelection::new(source.items.as_deref(), mode, source.optional);
-        keys.add_files("configmap", &source.name, config_map_data(inputs, &source.name), out)?;
+        keys.add_files(SourceKind::ConfigMap, &source.name, inputs, out)?;
     }
     if let Some(source) = &part.secret {
         let keys = KeyToPathSelection::new(source.items.as_deref(), mode, source.optional);
-        keys.add_files("secret", &source.name, secret_data(inputs, &source.name), out)?;
+        keys.add_files(SourceKind::Secret, &source.name, inputs, out)?;
     }
     if let Some(source) = &part.downward_api {
         add_downward_api(pod, source.items.as_deref().unwrap_or_default(), mode, inputs, out)?;
@@ -229,15 +229,35 @@ fn common_run_as_user(pod: &Pod) -> Option<u32> {
     u32::try_from(first).ok()
 }
 
-/// The data of a ConfigMap or Secret by key, or `None` if the object does not exist.
-type ConfigMapOrSecretData<'a> = Option<BTreeMap<&'a str, &'a [u8]>>;
-
-fn config_map_data<'a>(inputs: &'a VolumePayloadInputs, name: &str) -> ConfigMapOrSecretData<'a> {
-    Some(config_map_entries(inputs.objects.config_maps.get(name)?).collect())
+/// The kind of an object whose keys become files. Its errors are worded as upstream's.
+#[derive(Clone, Copy)]
+enum SourceKind {
+    ConfigMap,
+    Secret,
 }
 
-fn secret_data<'a>(inputs: &'a VolumePayloadInputs, name: &str) -> ConfigMapOrSecretData<'a> {
-    Some(secret_entries(inputs.objects.secrets.get(name)?).collect())
+impl SourceKind {
+    /// Returns the data of the object `name` by key, or `None` if the object does not exist.
+    fn data<'a>(self, objects: &'a ReferencedObjects, name: &str) -> Option<BTreeMap<&'a str, &'a [u8]>> {
+        match self {
+            Self::ConfigMap => Some(config_map_entries(objects.config_maps.get(name)?).collect()),
+            Self::Secret => Some(secret_entries(objects.secrets.get(name)?).collect()),
+        }
+    }
+
+    fn missing_object(self, name: &str) -> Error {
+        Error::Failed(match self {
+            Self::ConfigMap => format!("configmap {name:?} not found"),
+            Self::Secret => format!("secret {name:?} not found"),
+        })
+    }
+
+    fn missing_key(self, key: &str) -> Error {
+        Error::Failed(match self {
+            Self::ConfigMap => format!("configmap references non-existent config key: {key}"),
+            Self::Secret => format!("references non-existent secret key: {key}"),
+        })
+    }
 }
 
 /// Selects which keys of a ConfigMap or Secret become files.
@@ -253,18 +273,18 @@ impl<'a> KeyToPathSelection<'a> {
         Self { items: items.unwrap_or_default(), mode, optional: optional.unwrap_or_default() }
     }
 
-    /// Adds a file for each selected key. `kind` and `name` identify the object in errors.
+    /// Adds a file for each selected key of the object `name`.
     fn add_files(
         &self,
-        kind: &str,
+        kind: SourceKind,
         name: &str,
-        data: ConfigMapOrSecretData<'_>,
+        inputs: &VolumePayloadInputs,
         out: &mut PayloadBuilder<'_>,
     ) -> Result<()> {
-        let data = match data {
+        let data = match kind.data(&inputs.objects, name) {
             Some(data) => data,
             None if self.optional => return Ok(()),
-            None => return Err(Error::Failed(format!("{kind} {name:?} not found"))),
+            None => return Err(kind.missing_object(name)),
         };
         // Indexing the keys takes time even if none is selected.
         out.budget.take(data.len())?;
@@ -279,14 +299,7 @@ impl<'a> KeyToPathSelection<'a> {
             match data.get(item.key.as_str()) {
                 Some(value) => out.insert(&item.path, value, item.mode.unwrap_or(self.mode), None)?,
                 None if self.optional => {}
-                None => {
-                    let key = &item.key;
-                    let text = match kind {
-                        "secret" => format!("references non-existent secret key: {key}"),
-                        _ => format!("configmap references non-existent config key: {key}"),
-                    };
-                    return Err(Error::Failed(text));
-                }
+                None => return Err(kind.missing_key(&item.key)),
             }
         }
         Ok(())

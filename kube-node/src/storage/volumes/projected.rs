@@ -46,8 +46,10 @@ impl VolumeManager {
         let (inputs, resync_at) =
             self.sources.fetch_inputs(pod, volume, fields.clone(), &self.limiter).await?;
         let mut files = self.build_files(pod, volume, &inputs, &mut context.file_budget.lock())?;
+
+        // The fetched objects hold one of the namespace's permits. Large files keep it until they are written, which
+        // limits how many are in memory. Small ones give it back, so that the disk does not delay other fetches.
         if tmpfs_bytes(&files) <= SMALL_PAYLOAD_BYTES {
-            // The fetched objects hold the namespace's permit.
             drop(inputs);
         }
 

@@ -27,6 +27,14 @@ use crate::{
 /// node is not allowed to watch PVCs.
 pub(super) const RESYNC_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 
+/// A step in setting up a CSI volume, which the event for a failure names.
+#[derive(Clone, Copy)]
+enum SetupStep {
+    Attach,
+    Stage,
+    Publish,
+}
+
 /// A CSI volume to set up for a pod.
 pub(super) struct CsiPodVolume<'a> {
     pub(super) pod_volume: VolumeSetupContext<'a>,
@@ -45,12 +53,14 @@ impl CsiPodVolume<'_> {
     }
 
     /// Returns a function that wraps an error in upstream's event message for `step`.
-    fn step_error(&self, step: &'static str) -> impl Fn(Error) -> MountError {
+    fn step_error(&self, step: SetupStep) -> impl Fn(Error) -> MountError {
         let is_block = self.bound.is_some_and(BoundClaim::is_block);
         let step = match step {
-            "MountDevice" if is_block => "SetUpDevice",
-            "SetUp" if is_block => "MapPodDevice",
-            _ => step,
+            SetupStep::Attach => "WaitForAttach",
+            SetupStep::Stage if is_block => "SetUpDevice",
+            SetupStep::Stage => "MountDevice",
+            SetupStep::Publish if is_block => "MapPodDevice",
+            SetupStep::Publish => "SetUp",
         };
         let variant = if is_block { MountError::Map } else { MountError::Mount };
 
@@ -133,7 +143,7 @@ impl VolumeManager {
             Some(request) if csi_volume.policy.requires_republish() => {
                 // The volume is published already, so a failure is only reported.
                 if let Err(error) = self.publish(&csi_volume, request.clone()).await {
-                    let message = csi_volume.step_error("SetUp")(error).to_string();
+                    let message = csi_volume.step_error(SetupStep::Publish)(error).to_string();
                     setup.events.push((Level::Warning, "FailedMount", message));
                 }
                 request
@@ -171,12 +181,13 @@ impl VolumeManager {
         if csi_volume.bound.is_some() {
             if csi_volume.policy.requires_attach() {
                 let context = self.wait_for_attachment(csi_volume).await;
-                request.options.publish_context = context.map_err(csi_volume.step_error("WaitForAttach"))?;
+                request.options.publish_context =
+                    context.map_err(csi_volume.step_error(SetupStep::Attach))?;
             }
             request.staging_path = vol_data::staging_path(&self.config.root_dir, &csi_volume.vol_data);
-            self.stage(csi_volume, &request, label).await.map_err(csi_volume.step_error("MountDevice"))?;
+            self.stage(csi_volume, &request, label).await.map_err(csi_volume.step_error(SetupStep::Stage))?;
         }
-        self.publish(csi_volume, request.clone()).await.map_err(csi_volume.step_error("SetUp"))?;
+        self.publish(csi_volume, request.clone()).await.map_err(csi_volume.step_error(SetupStep::Publish))?;
 
         // A driver with the `fs_group` capability has applied the group itself.
         let applies_fs_group = !request.options.block

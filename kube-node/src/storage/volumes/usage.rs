@@ -64,7 +64,14 @@ pub(crate) fn ephemeral_volume_paths(pod: &Pod, dirs: &PodDirs) -> Vec<PathBuf> 
 /// Returns the stats of a pod's CSI volumes by name. A volume whose driver fails or times out is omitted.
 pub(crate) async fn csi_volume_stats(plugins: &StoragePlugins, dirs: &PodDirs) -> Vec<(String, VolumeStats)> {
     let dirs = dirs.clone();
-    let volumes = blocking(move || recorded_csi_volumes(&dirs)).await.unwrap_or_default();
+    let volumes = match blocking(move || recorded_csi_volumes(&dirs)).await {
+        Ok(volumes) => volumes,
+        Err(error) => {
+            tracing::debug!(%error, "failed to list a pod's CSI volumes, omitting their stats");
+            return Vec::new();
+        }
+    };
+
     let queries = volumes.into_iter().map(|volume| query_stats(plugins, volume));
     futures::future::join_all(queries).await.into_iter().flatten().collect()
 }
@@ -87,11 +94,23 @@ fn recorded_csi_volumes(dirs: &PodDirs) -> Result<Vec<RecordedCsiVolume>> {
 
 async fn query_stats(plugins: &StoragePlugins, recorded: RecordedCsiVolume) -> Option<(String, VolumeStats)> {
     let RecordedCsiVolume { name, target, vol_data } = recorded;
+    // A volume stays mounted while its driver is not registered, for example during the driver's restart.
     let driver = plugins.get(&vol_data.driver_name).ok()?;
     let volume = VolumeRef { id: vol_data.volume_handle, ..VolumeRef::default() };
-    let stats =
-        tokio::time::timeout(STATS_TIMEOUT, driver.plugin.stats(&volume, &target)).await.ok()?.ok()?;
-    Some((name, stats))
+
+    match tokio::time::timeout(STATS_TIMEOUT, driver.plugin.stats(&volume, &target)).await {
+        Ok(Ok(stats)) => Some((name, stats)),
+        // Reporting stats is optional for a driver.
+        Ok(Err(crate::Error::Unsupported(_))) => None,
+        Ok(Err(error)) => {
+            tracing::debug!(volume = name, %error, "failed to get a CSI volume's stats, omitting them");
+            None
+        }
+        Err(_elapsed) => {
+            tracing::debug!(volume = name, "timed out getting a CSI volume's stats, omitting them");
+            None
+        }
+    }
 }
 
 #[cfg(test)]

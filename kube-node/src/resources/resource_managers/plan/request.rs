@@ -102,29 +102,41 @@ fn memory(container: &PodContainer) -> Amounts {
 
 /// Returns the most that the containers request at any time.
 pub(super) fn pod_request(requests: &[Request]) -> Request {
+    let cpus = requests.iter().map(|request| Usage { is_init: request.is_init, amount: request.cpus as i64 });
+    let memory = requests.iter().map(|request| Usage { is_init: request.is_init, amount: &request.memory });
+    let devices = requests.iter().map(|request| Usage { is_init: request.is_init, amount: &request.devices });
     Request {
-        cpus: peak(requests.iter().map(|request| (request.is_init, request.cpus as i64))) as usize,
-        memory: peak_amounts(requests.iter().map(|request| (request.is_init, &request.memory))),
-        devices: peak_amounts(requests.iter().map(|request| (request.is_init, &request.devices))),
+        cpus: peak(cpus) as usize,
+        memory: peak_amounts(memory),
+        devices: peak_amounts(devices),
         ..Request::default()
     }
 }
 
-/// Returns the peak of each resource. Each item tells whether its container is an init container.
-pub(super) fn peak_amounts<'a>(containers: impl Iterator<Item = (bool, &'a Amounts)> + Clone) -> Amounts {
+/// The amount of one or several resources that a container holds while it runs.
+pub(super) struct Usage<T> {
+    /// Whether the container gives its amount back before the next container starts.
+    pub(super) is_init: bool,
+    pub(super) amount: T,
+}
+
+/// Returns the peak of each resource, for containers in the order in which they start.
+pub(super) fn peak_amounts<'a>(containers: impl Iterator<Item = Usage<&'a Amounts>> + Clone) -> Amounts {
     let mut peaks = Amounts::new();
-    for name in containers.clone().flat_map(|(_, amounts)| amounts.keys()) {
-        let of_resource =
-            containers.clone().map(|(is_init, amounts)| (is_init, amounts.get(name).copied().unwrap_or(0)));
+    for name in containers.clone().flat_map(|usage| usage.amount.keys()) {
+        let of_resource = containers.clone().map(|usage| Usage {
+            is_init: usage.is_init,
+            amount: usage.amount.get(name).copied().unwrap_or(0),
+        });
         peaks.insert(name.clone(), peak(of_resource));
     }
     peaks
 }
 
-/// Returns the peak of one resource. An init container gives its amount back before the next container starts.
-fn peak(containers: impl Iterator<Item = (bool, i64)>) -> i64 {
+/// Returns the peak of one resource.
+fn peak(containers: impl Iterator<Item = Usage<i64>>) -> i64 {
     let mut total = kube_api_values::totals::PodResourceTotal::default();
-    for (is_init, amount) in containers {
+    for Usage { is_init, amount } in containers {
         if is_init {
             total.ends(amount);
         } else {

@@ -1,4 +1,6 @@
-//! The subset of CSI v1 protobuf messages and fields that this crate uses. Enums are represented by their numbers.
+//! The subset of CSI v1 protobuf messages, fields and enum values that this crate uses.
+//!
+//! As in generated code, a message holds an enum as its number, since a peer may send a value that is not listed here.
 
 mod controller;
 mod node;
@@ -18,23 +20,56 @@ pub(super) use self::node::{
 
 type StringMap = BTreeMap<String, String>;
 
-// The service capabilities of a plugin.
-pub(super) const CONTROLLER_SERVICE: i32 = 1;
-pub(super) const VOLUME_ACCESSIBILITY_CONSTRAINTS: i32 = 2;
+/// CSI's `PluginCapability.Service.Type`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+pub(super) enum PluginCapability {
+    ControllerService = 1,
+    VolumeAccessibilityConstraints = 2,
+}
 
-/// The expansion capability of a plugin that can expand volumes while they are published.
-pub(super) const ONLINE_EXPANSION: i32 = 1;
+/// CSI's `PluginCapability.VolumeExpansion.Type`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+pub(super) enum VolumeExpansion {
+    /// Volumes can be expanded while they are published.
+    Online = 1,
+}
 
-// The RPC capabilities of the CSI `Node` service.
-pub(super) const STAGE_UNSTAGE_VOLUME: i32 = 1;
-pub(super) const GET_VOLUME_STATS: i32 = 2;
-pub(super) const EXPAND_VOLUME: i32 = 3;
-pub(super) const SINGLE_NODE_MULTI_WRITER: i32 = 5;
-pub(super) const VOLUME_MOUNT_GROUP: i32 = 6;
+/// CSI's `ControllerServiceCapability.RPC.Type`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+pub(super) enum ControllerCapability {
+    CreateDeleteVolume = 1,
+    SingleNodeMultiWriter = 13,
+}
 
-/// The units of a [`VolumeUsage`] entry.
-pub(super) const BYTES: i32 = 1;
-pub(super) const INODES: i32 = 2;
+/// CSI's `NodeServiceCapability.RPC.Type`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+pub(super) enum NodeCapability {
+    StageUnstageVolume = 1,
+    GetVolumeStats = 2,
+    ExpandVolume = 3,
+    SingleNodeMultiWriter = 5,
+    VolumeMountGroup = 6,
+}
+
+/// CSI's `VolumeCapability.AccessMode.Mode`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+pub(super) enum CsiAccessMode {
+    Unknown = 0,
+    SingleNodeWriter = 1,
+    SingleNodeReaderOnly = 2,
+    MultiNodeReaderOnly = 3,
+    MultiNodeSingleWriter = 4,
+    MultiNodeMultiWriter = 5,
+    SingleNodeSingleWriter = 6,
+    SingleNodeMultiWriter = 7,
+}
+
+/// The unit of a [`VolumeUsage`] entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+pub(super) enum UsageUnit {
+    Bytes = 1,
+    Inodes = 2,
+}
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Empty {}
