@@ -103,10 +103,9 @@ impl AdmissionChain {
     ) -> Result<()> {
         self.run_mutating_pass(lookup, review, object, old, shown).await?;
 
-        // The server's own writes, which belong to no request, get a single pass.
-        let context = review.context;
-        if context.recorder.has_request() && context.reinvocation.should_reinvoke() {
-            context.reinvocation.start_second_pass();
+        let reinvocation = &review.context.reinvocation;
+        if reinvocation.should_reinvoke() {
+            reinvocation.start_second_pass();
             self.run_mutating_pass(lookup, review, object, old, shown).await?;
             prune_custom_resource(review, object)?;
         }

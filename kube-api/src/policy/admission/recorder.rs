@@ -45,11 +45,6 @@ impl Recorder {
         Self(Some(Arc::default()))
     }
 
-    /// Whether the recorder belongs to a client's request, rather than to one of the server's own writes.
-    pub(super) fn has_request(&self) -> bool {
-        self.0.is_some()
-    }
-
     /// Adds a warning to the response, unless it has the same one already.
     pub(crate) fn warn(&self, text: String) {
         let Some(notes) = &self.0 else { return };
