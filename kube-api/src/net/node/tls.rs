@@ -6,12 +6,12 @@ use async_trait::async_trait;
 use kube_api_pki::pki::Identity;
 use kube_shared_transport::Verifier;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::{PrivateKeyDer, ServerName};
 
 use super::{Connection, NodeConnector, Target, TcpConnector};
 use crate::net::egress::EgressType;
 use crate::net::read_ahead::ReadAhead;
-use crate::net::serve::{IdentityFiles, TlsError};
+use crate::net::serve::{IdentityFiles, TlsError, certificates};
 
 /// The timeout for the TCP connection and TLS handshake with a kubelet.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -28,10 +28,7 @@ impl TlsConnector {
     /// # Errors
     /// Returns [`TlsError`] if the PEM data is malformed, or the key does not match the certificate.
     pub fn new(identity: &Identity, ca_pem: &str) -> Result<Self, TlsError> {
-        let trusted: Vec<_> = CertificateDer::pem_slice_iter(ca_pem.as_bytes())
-            .collect::<Result<_, _>>()
-            .map_err(|_| TlsError::Pem { what: "the kubelet CA" })?;
-        let verifier = Verifier::new(trusted);
+        let verifier = Verifier::new(certificates(ca_pem, "the kubelet CA")?);
         if verifier.subjects().is_empty() {
             return Err(TlsError::Pem { what: "the kubelet CA" });
         }
@@ -49,14 +46,13 @@ impl TlsConnector {
     }
 
     fn with_verifier(identity: &Identity, verifier: Verifier) -> Result<Self, TlsError> {
-        let cert = CertificateDer::from_pem_slice(identity.cert_pem.as_bytes())
-            .map_err(|_| TlsError::Pem { what: "the client certificate" })?;
+        let chain = certificates(&identity.cert_pem, "the client certificate")?;
         let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes())
             .map_err(|_| TlsError::Pem { what: "the client key" })?;
 
         let config = verifier
             .client_config()
-            .and_then(|builder| builder.with_client_auth_cert(vec![cert], key))
+            .and_then(|builder| builder.with_client_auth_cert(chain, key))
             .map_err(|error| TlsError::Mismatch(error.into()))?;
         Ok(Self { tls: Arc::new(config).into() })
     }

@@ -57,6 +57,7 @@ pub(crate) use connection::ListenerShutdown;
 pub use files::TlsFiles;
 pub use front_proxy::FrontProxies;
 pub use identity_files::IdentityFiles;
+pub(crate) use tls::certificates;
 pub use tls::{TlsError, TlsLimits, tls_config};
 
 use crate::net::log_throttle::LogThrottle;

@@ -139,7 +139,7 @@ fn mismatch(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> TlsEr
     TlsError::Mismatch(error.into())
 }
 
-pub(super) fn certificates(pem: &str, what: &'static str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+pub(crate) fn certificates(pem: &str, what: &'static str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     match parsed {
         Ok(certificates) if !certificates.is_empty() => Ok(certificates),
