@@ -63,8 +63,9 @@ pub(super) fn prepare_for_audit(mut object: Value, config: RequestAuditConfig) -
         }
     }
     if let Some(Value::Array(rows)) = object.get_mut("rows") {
-        for row in rows {
-            strip_managed_fields(&mut row["object"]);
+        // Any object may have a field of this name, so a row need not be a table's.
+        for row_object in rows.iter_mut().filter_map(|row| row.get_mut("object")) {
+            strip_managed_fields(row_object);
         }
     }
     object
