@@ -158,18 +158,29 @@ fn json_object_error(bytes: &[u8]) -> Option<String> {
 
     let text = String::from_utf8_lossy(bytes);
     let text = text.trim_start();
-    match text.chars().next() {
-        None => Some("unexpected end of JSON input".to_owned()),
-        Some('n') => literal_error(text, "null"),
-        Some('t') => literal_error(text, "true"),
-        Some('f') => literal_error(text, "false"),
-        Some('{' | '[' | '"' | '-' | '0'..='9') => Some(error.to_string()),
-        Some(first) => Some(format!("invalid character '{first}' looking for beginning of value")),
+    let literal = match text.chars().next() {
+        None => return Some("unexpected end of JSON input".to_owned()),
+        Some('n') => "null",
+        Some('t') => "true",
+        Some('f') => "false",
+        Some('{' | '[' | '"' | '-' | '0'..='9') => return Some(error.to_string()),
+        Some(first) => return Some(format!("invalid character '{first}' looking for beginning of value")),
+    };
+
+    match text.trim_end() {
+        // Go decodes `null` into an empty map.
+        "null" => None,
+        "true" | "false" => {
+            Some("json: cannot unmarshal bool into Go value of type map[string]interface {}".to_owned())
+        }
+        _ => Some(literal_error(text, literal).unwrap_or_else(|| error.to_string())),
     }
 }
 
 /// Returns Go's error message for the first character in which `text` differs from a JSON literal.
 fn literal_error(text: &str, literal: &str) -> Option<String> {
-    let (found, expected) = text.chars().zip(literal.chars()).find(|(found, expected)| found != expected)?;
+    // Go's scanner reads the end of the input as a space.
+    let (found, expected) =
+        text.chars().chain([' ']).zip(literal.chars()).find(|(found, expected)| found != expected)?;
     Some(format!("invalid character '{found}' in literal {literal} (expecting '{expected}')"))
 }
