@@ -7,7 +7,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, timeout};
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::UserspaceConfig;
 use super::balancer::RoundRobinBalancer;
@@ -19,7 +20,8 @@ struct UdpSession {
     backend: Backend,
     socket: Arc<UdpSocket>,
     last_active: Arc<Mutex<Instant>>,
-    _reader: DropGuard,
+    /// Ends when the session has timed out, after which the client needs a new one.
+    relay: AbortOnDropHandle<()>,
 }
 
 /// Proxies datagrams until `shutdown`.
@@ -41,8 +43,9 @@ pub(super) async fn serve(
         // A client that has gone away causes a receive error, which does not affect other clients.
         let Ok((length, client)) = received else { continue };
 
-        let usable =
-            sessions.get(&client).is_some_and(|session| balancer.lock().has_backend(&session.backend));
+        let usable = sessions.get(&client).is_some_and(|session| {
+            !session.relay.is_finished() && balancer.lock().has_backend(&session.backend)
+        });
         if !usable {
             sessions.remove(&client);
             evict_sessions(&mut sessions, &config);
@@ -91,11 +94,9 @@ async fn open_session(
     socket.connect((backend.address, backend.port)).await.ok()?;
 
     let last_active = Arc::new(Mutex::new(now));
-    let shutdown = CancellationToken::new();
     let relay =
         relay_replies(listener.clone(), client, socket.clone(), last_active.clone(), config.udp_timeout);
-    tokio::spawn(shutdown.clone().run_until_cancelled_owned(relay));
-    Some(UdpSession { backend, socket, last_active, _reader: shutdown.drop_guard() })
+    Some(UdpSession { backend, socket, last_active, relay: AbortOnDropHandle::new(tokio::spawn(relay)) })
 }
 
 /// Relays the endpoint's replies to the client until the session has been idle for `idle_timeout`.
