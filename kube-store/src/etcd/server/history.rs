@@ -340,11 +340,13 @@ async fn leases(store: &dyn Store) -> Result<Vec<pb::LeaseRecord>> {
     let LeaseResponse::Leases(ids) = store.lease(LeaseRequest::List).await? else { return Ok(Vec::new()) };
     let mut leases = Vec::with_capacity(ids.len());
     for id in ids {
-        // Skip a lease that has expired since the listing. Its keys were deleted after the snapshot's revision.
-        if let Ok(LeaseResponse::TimeToLive { granted, remaining, .. }) =
-            store.lease(LeaseRequest::TimeToLive { id }).await
-        {
-            leases.push(pb::LeaseRecord { id, ttl: seconds(granted), remaining_ttl: seconds(remaining) });
+        match store.lease(LeaseRequest::TimeToLive { id }).await {
+            Ok(LeaseResponse::TimeToLive { granted, remaining, .. }) => {
+                leases.push(pb::LeaseRecord { id, ttl: seconds(granted), remaining_ttl: seconds(remaining) });
+            }
+            // Skip a lease that has expired since the listing. Its keys were deleted after the snapshot's revision.
+            Ok(_) | Err(Error::Precondition(Precondition::LeaseNotFound(_))) => {}
+            Err(error) => return Err(error),
         }
     }
     leases.sort_unstable_by_key(|lease| lease.id);

@@ -24,7 +24,7 @@ use self::token::{TokenCache, TokenTimestamp};
 use super::etcd_server::EtcdServer;
 use super::{convert, records};
 use crate::net::client_identity::ClientIdentity;
-use crate::{LeaseRequest, LeaseResponse, Store};
+use crate::{Error, LeaseRequest, LeaseResponse, Precondition, Store};
 
 pub use self::jwt::{JsonWebTokens, TokenKeyError};
 pub(super) use self::model::KeyAccess;
@@ -200,7 +200,8 @@ impl AuthStore {
         let keys = match self.store.lease(LeaseRequest::TimeToLive { id }).await {
             Ok(LeaseResponse::TimeToLive { keys, .. }) => keys,
             // A nonexistent lease has no keys.
-            _ => Vec::new(),
+            Ok(_) | Err(Error::Precondition(Precondition::LeaseNotFound(_))) => Vec::new(),
+            Err(error) => return Err(convert::status(error)),
         };
         for key in &keys {
             caller.require(access, key, &Bytes::new())?;
