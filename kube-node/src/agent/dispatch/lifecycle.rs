@@ -22,8 +22,8 @@ use crate::pod::{
 
 /// The state of one pod.
 ///
-/// A hold can outlast a worker. For example, orphan cleanup gives a waiting pod a worker if an earlier kubelet
-/// process has left parts of that pod behind, and the pod still waits when that worker has exited.
+/// A hold is independent of the worker. For example, a running pod keeps its worker when an update of it is
+/// unreadable.
 enum PodState {
     /// The pod has no worker.
     Held(Hold),
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn waiting_pod_still_waits_after_its_cleanup_worker_exits() {
+    fn hold_outlasts_the_worker() {
         let uid = PodUid::from("a");
         let mut pods = PodLifecycles::default();
         pods.begin_waiting(&uid);

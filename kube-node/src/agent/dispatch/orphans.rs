@@ -122,6 +122,7 @@ impl PodDispatcher {
     fn is_orphan(&self, uid: &str) -> bool {
         !uid.is_empty()
             && !self.pods.has_worker(uid)
+            && !self.pods.is_waiting(uid)
             && !self.pods.is_unreadable(uid)
             && !self.pods.is_retained(uid)
     }
