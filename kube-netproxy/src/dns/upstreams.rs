@@ -19,7 +19,7 @@ impl Upstreams {
     #[must_use]
     pub fn from_resolv_conf(text: &str) -> Self {
         let mut upstreams = Self::default();
-        for mut words in text.lines().map(str::split_whitespace) {
+        for mut words in text.trim_start_matches('\u{feff}').lines().map(str::split_whitespace) {
             match words.next() {
                 Some("nameserver") => {
                     if let Some(word) = words.next()
@@ -51,5 +51,11 @@ mod tests {
             format!("{:?} {:?}", upstreams.servers, upstreams.search_domains),
             r#"[192.0.2.1:53] ["b", "c"]"#
         );
+    }
+
+    #[test]
+    fn resolv_conf_parser_skips_byte_order_mark() {
+        let upstreams = Upstreams::from_resolv_conf("\u{feff}nameserver 192.0.2.1\n");
+        assert_eq!(upstreams.servers, [SocketAddr::from(([192, 0, 2, 1], DNS_PORT))]);
     }
 }
