@@ -47,6 +47,7 @@ mod policy;
 mod queue;
 mod rule;
 mod sink;
+mod stage_set;
 mod trail;
 mod webhook;
 

@@ -7,7 +7,8 @@ use kube_api_schema::object::{list, text};
 use kube_api_values::names;
 use serde_json::Value;
 
-use super::policy::{RequestAuditConfig, stage_bit};
+use super::policy::RequestAuditConfig;
+use super::stage_set::StageSet;
 use super::{Level, Stage};
 
 const LEVELS: [(&str, Level); 4] = [
@@ -56,8 +57,8 @@ struct GroupResources {
 /// The policy-wide settings that apply to each rule.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RuleDefaults {
-    /// A bit mask of the stages that are omitted in addition to the rule's own.
-    pub(super) omitted_stages: u8,
+    /// The stages that are omitted in addition to the rule's own.
+    pub(super) omitted_stages: StageSet,
     /// The `omitManagedFields` of a rule that does not set it.
     pub(super) omits_managed_fields: bool,
 }
@@ -73,19 +74,19 @@ fn strings(parent: &Value, pointer: &str) -> Vec<String> {
         .collect()
 }
 
-/// Parses `omitStages` into a bit mask.
-pub(super) fn parse_omit_stages(errors: &mut Vec<FieldError>, parent: &Value, path: &str) -> u8 {
-    let mut bits = 0;
-    for (at, name) in strings(parent, "/omitStages").into_iter().enumerate() {
+/// Parses the `omitStages` of a policy or a rule.
+pub(super) fn parse_omit_stages(errors: &mut Vec<FieldError>, parent: &Value, path: &str) -> StageSet {
+    let mut stages = StageSet::EMPTY;
+    for (index, name) in strings(parent, "/omitStages").into_iter().enumerate() {
         match STAGES.iter().find(|(known, _)| *known == name) {
-            Some((_, stage)) => bits |= stage_bit(*stage),
+            Some((_, stage)) => stages.insert(*stage),
             None => {
                 let detail = format!("allowed stages are {}", STAGES.map(|(known, _)| known).join(","));
-                errors.push(FieldError::invalid(format!("{path}[{at}]"), name, detail));
+                errors.push(FieldError::invalid(format!("{path}[{index}]"), name, detail));
             }
         }
     }
-    bits
+    stages
 }
 
 fn parse_level(errors: &mut Vec<FieldError>, rule: &Value, path: &str) -> Level {
@@ -117,7 +118,7 @@ pub(super) fn parse(
     let omitted_stages = parse_omit_stages(errors, rule, &format!("{path}.omitStages"));
     let config = RequestAuditConfig {
         level: parse_level(errors, rule, path),
-        omitted_stages: defaults.omitted_stages | omitted_stages,
+        omitted_stages: defaults.omitted_stages.union(omitted_stages),
         omits_managed_fields: rule["omitManagedFields"].as_bool().unwrap_or(defaults.omits_managed_fields),
     };
 
@@ -154,7 +155,7 @@ fn validate_url(errors: &mut Vec<FieldError>, url: &str, path: &str) {
 
 impl AuditRule {
     /// Creates a rule that matches every request.
-    pub(super) fn everything(level: Level, omitted_stages: u8) -> Self {
+    pub(super) fn everything(level: Level, omitted_stages: StageSet) -> Self {
         Self {
             config: RequestAuditConfig { level, omitted_stages, omits_managed_fields: false },
             users: Vec::new(),

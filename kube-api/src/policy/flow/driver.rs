@@ -41,6 +41,15 @@ pub(crate) struct FlowController {
     nodes: NodeRequestPacer,
 }
 
+/// A request's permission to run, which is released on drop.
+#[derive(Debug)]
+pub(crate) enum FlowPermit {
+    /// Seats in the request's priority level.
+    Seats(Arc<RequestSeats>),
+    /// A spare seat, with which a kubelet's Lease renewal skips the queues.
+    SpareLeaseSeat(OwnedSemaphorePermit),
+}
+
 impl FlowController {
     /// Creates the default FlowSchemas and priority levels, and starts watching both resources.
     pub(crate) async fn start<W: Future<Output = ()>>(
@@ -100,15 +109,16 @@ impl FlowController {
         user: &User,
         info: &RequestInfo,
         query: &str,
-    ) -> Result<(Option<OwnedSemaphorePermit>, Option<Arc<RequestSeats>>)> {
+    ) -> Result<FlowPermit> {
         let timeout = self.queue_timeout;
         let flow = schema.flow_hash(user, info);
         if let Some(request) = NodeRequest::classify(user, info, query) {
             if request == NodeRequest::LeaseRenewal
                 && let Some(spare) = self.nodes.spare_lease_seat(schema, &user.name)
             {
-                return Ok((Some(spare), None));
+                return Ok(FlowPermit::SpareLeaseSeat(spare));
             }
+
             // This wait has its own timeout, or a request would enter the queues with no time left.
             let max_wait = max_pacing_wait(info, timeout);
             if tokio::time::timeout(max_wait, self.nodes.wait(request, flow, &schema.level)).await.is_err() {
@@ -126,7 +136,7 @@ impl FlowController {
         };
         let seats = Arc::new(RequestSeats::new(Arc::clone(schema), request));
         seats.acquire().await?;
-        Ok((None, Some(seats)))
+        Ok(FlowPermit::Seats(seats))
     }
 }
 

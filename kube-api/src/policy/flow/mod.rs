@@ -30,7 +30,7 @@ mod seat;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use driver::FlowController;
+pub(crate) use driver::{FlowController, FlowPermit};
 pub(crate) use nodes::causes_kubelet_writes;
 pub(crate) use plan::{CompiledFlowConfig, CompiledFlowSchema};
 pub(crate) use request_seats::RequestSeats;

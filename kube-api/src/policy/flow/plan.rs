@@ -34,8 +34,10 @@ pub(crate) struct CompiledFlowSchema {
     rules: Vec<PolicyRulesWithSubjects>,
     pub(super) level: Arc<PriorityLevel>,
     pub(super) metrics: Arc<FlowSchemaMetrics>,
-    /// The UIDs of the FlowSchema and the priority level, as response header values.
-    pub(crate) uids: [HeaderValue; 2],
+    /// The UID of the FlowSchema, as a response header value.
+    pub(crate) uid: HeaderValue,
+    /// The UID of the priority level, as a response header value.
+    pub(crate) level_uid: HeaderValue,
 }
 
 /// The `distinguisherMethod`, which splits a FlowSchema's requests into flows.
@@ -105,10 +107,17 @@ impl CompiledFlowSchema {
             _ => FlowDistinguisher::Nothing,
         };
         let metrics = level.schema_metrics(&name);
-        let uids = [uid_header(object), level_uid.clone()];
-        let precedence = spec.matching_precedence;
-        let rules = spec.rules.unwrap_or_default();
-        Ok(Some(Self { name, precedence, distinguisher, rules, level: Arc::clone(level), metrics, uids }))
+
+        Ok(Some(Self {
+            name,
+            precedence: spec.matching_precedence,
+            distinguisher,
+            rules: spec.rules.unwrap_or_default(),
+            level: Arc::clone(level),
+            metrics,
+            uid: uid_header(object),
+            level_uid: level_uid.clone(),
+        }))
     }
 
     /// Hashes the FlowSchema name and the flow distinguisher of a request.

@@ -13,12 +13,8 @@ use super::{ApiServerState, RequestRecord};
 use crate::policy::audit::Layer;
 use crate::server::{inflight, respond};
 
-/// The response headers with the UIDs of the request's FlowSchema and priority level.
-const APF_HEADERS: [HeaderName; 2] = [
-    HeaderName::from_static("x-kubernetes-pf-flowschema-uid"),
-    HeaderName::from_static("x-kubernetes-pf-prioritylevel-uid"),
-];
-
+const FLOW_SCHEMA_UID: HeaderName = HeaderName::from_static("x-kubernetes-pf-flowschema-uid");
+const PRIORITY_LEVEL_UID: HeaderName = HeaderName::from_static("x-kubernetes-pf-prioritylevel-uid");
 const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
 
 /// The parts of a request that determine how an error is encoded.
@@ -102,9 +98,8 @@ fn is_terminated_by_server(error: &Error) -> bool {
 
 fn add_common_headers(headers: &mut HeaderMap, record: &RequestRecord) {
     if let Some(schema) = &record.flow_schema {
-        for (name, uid) in APF_HEADERS.into_iter().zip(&schema.uids) {
-            headers.insert(name, uid.clone());
-        }
+        headers.insert(FLOW_SCHEMA_UID, schema.uid.clone());
+        headers.insert(PRIORITY_LEVEL_UID, schema.level_uid.clone());
     }
     if let Ok(id) = HeaderValue::from_str(&record.audit_id) {
         headers.insert(AUDIT_ID, id);

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::{ApiServerState, ConcurrencyPermits, RequestRecord};
 use crate::policy::auth::Request;
-use crate::policy::flow::causes_kubelet_writes;
+use crate::policy::flow::{FlowPermit, causes_kubelet_writes};
 use crate::server::{InProcessComponent, inflight};
 
 /// Waits until the request may run, and returns its permits. An exempt request has none.
@@ -44,7 +44,11 @@ pub(super) async fn step(
 
     let arrived = Instant::now();
     let query = parts.uri.query().unwrap_or_default();
-    let (permit, seats) = flow.acquire(schema, &server.registry, user, info, query).await?;
+    let acquired = flow.acquire(schema, &server.registry, user, info, query).await?;
     record.queue_wait = arrived.elapsed();
-    Ok(ConcurrencyPermits { seats, permit })
+
+    Ok(match acquired {
+        FlowPermit::Seats(seats) => ConcurrencyPermits { seats: Some(seats), permit: None },
+        FlowPermit::SpareLeaseSeat(permit) => ConcurrencyPermits { seats: None, permit: Some(permit) },
+    })
 }

@@ -105,7 +105,7 @@ mod tests {
     #[test]
     fn audit_keeps_rows_that_are_not_those_of_a_table() {
         let config =
-            RequestAuditConfig { level: Level::Request, omitted_stages: 0, omits_managed_fields: true };
+            RequestAuditConfig { omits_managed_fields: true, ..RequestAuditConfig::new(Level::Request) };
         let object = json!({"rows": [1, "a", null, [], {"cells": []}]});
 
         assert_eq!(prepare_for_audit(object.clone(), config), object);
@@ -122,7 +122,7 @@ mod tests {
             let info = RequestInfo::parse(&parts.method, parts.uri.path(), "").unwrap();
             let mut event = request_head::event("id", &parts, &info, Timestamp::UNIX_EPOCH);
             let object = json!({"metadata": {"name": "b"}, "data": {"c": "d".repeat(size)}});
-            let config = RequestAuditConfig { level, omitted_stages: 0, omits_managed_fields: false };
+            let config = RequestAuditConfig::new(level);
             record_request_body(&mut event, &parts.headers, &object.to_string().into(), config).await;
             assert!(event.request_object == (level == Level::Request).then_some(object), "{level:?} {size}");
         }
