@@ -88,11 +88,20 @@ pub(super) fn count_entries(service: &Service, slices: &[&EndpointSlice], config
         if config.ignores_external_ips { 0 } else { spec.external_ips.as_ref().map_or(0, Vec::len) };
     let ports = spec.ports.as_deref().unwrap_or_default();
     let has_node_ports = ports.iter().any(|port| port.node_port.is_some());
-    let addresses = families * (1 + usize::from(has_node_ports)) + balancers + external;
 
+    // Each IP family has one cluster IP, and its own frontend for a node port.
+    let node_ports = if has_node_ports { families } else { 0 };
+    let addresses = families + node_ports + balancers + external;
+
+    // An address forwards only to the endpoints of its own IP family.
     let endpoints: usize = slices.iter().map(|slice| slice.endpoints.items().len().max(1)).sum();
-    let forwarding = addresses.saturating_mul(FRONTEND_ENTRIES + endpoints.div_ceil(families));
-    let filtering = balancers.saturating_mul(SOURCE_RANGE_ENTRIES * listed_source_ranges(service).len());
+    let entries_per_address = FRONTEND_ENTRIES + endpoints.div_ceil(families);
+    let forwarding = addresses.saturating_mul(entries_per_address);
+
+    // `loadBalancerSourceRanges` restricts only the load balancers' addresses.
+    let entries_per_balancer = SOURCE_RANGE_ENTRIES * listed_source_ranges(service).len();
+    let filtering = balancers.saturating_mul(entries_per_balancer);
+
     ports.len().saturating_mul(forwarding.saturating_add(filtering))
 }
 

@@ -4,7 +4,7 @@
 use std::fmt::{self, Display, Formatter};
 
 use super::expr::{DynsetOp, Expr, as_mark, lookup_number};
-use super::layout::TableLayout;
+use super::layout::{FrontendKind, TableLayout};
 use super::map;
 
 /// The index in the `endpoints` map at which a Service's node-local endpoints start, for external traffic.
@@ -19,15 +19,22 @@ pub(super) enum SnatScope {
     All,
 }
 
+/// Selects the list of a Service's endpoints that a chain picks from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum EndpointScope {
+    /// The endpoints for in-cluster traffic.
+    Cluster,
+    /// The node-local endpoints, for external traffic.
+    Local,
+}
+
 /// The properties shared by all Services that use the same load-balancing chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct BalancingChainSpec {
     /// The number of endpoints that the chain balances over.
     pub(super) endpoints: u32,
-    /// Whether the chain picks from the node-local endpoints, for external traffic.
-    pub(super) local: bool,
-    /// Whether the chain serves a node port, which matches any address of the node.
-    pub(super) node_port: bool,
+    pub(super) scope: EndpointScope,
+    pub(super) kind: FrontendKind,
     pub(super) snat: SnatScope,
     /// The session affinity timeout, in seconds.
     pub(super) affinity: Option<u32>,
@@ -39,7 +46,7 @@ pub(super) enum ServiceChain {
     /// Rejects the connection.
     Reject,
     /// Determines whether the source is inside or outside the cluster.
-    Origin { node_port: bool },
+    Origin(FrontendKind),
     /// Picks an endpoint and DNATs to it.
     Balance(BalancingChainSpec),
 }
@@ -48,8 +55,8 @@ impl Display for ServiceChain {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::Reject => f.write_str("refuse"),
-            Self::Origin { node_port: false } => f.write_str("origin"),
-            Self::Origin { node_port: true } => f.write_str("origin-node"),
+            Self::Origin(FrontendKind::Address) => f.write_str("origin"),
+            Self::Origin(FrontendKind::NodePort) => f.write_str("origin-node"),
             Self::Balance(class) => class.fmt(f),
         }
     }
@@ -58,10 +65,10 @@ impl Display for ServiceChain {
 impl Display for BalancingChainSpec {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "b{}", self.endpoints)?;
-        if self.local {
+        if self.scope == EndpointScope::Local {
             f.write_str("-local")?;
         }
-        if self.node_port {
+        if self.kind == FrontendKind::NodePort {
             f.write_str("-node")?;
         }
         match self.snat {
@@ -98,9 +105,9 @@ impl BalancingChainSpec {
     /// Builds the affinity rule that sends a known client to its previous endpoint, if that endpoint still exists.
     fn affinity_lookup_rule(&self, layout: &TableLayout, seconds: u32) -> Vec<Expr> {
         let registers = layout.registers();
-        let mut rule = layout.affinity_key(self.node_port);
+        let mut rule = layout.affinity_key(self.kind);
         rule.extend(lookup_number(registers.affinity, map::AFFINITY, registers.slot));
-        rule.extend(layout.service_key(self.node_port));
+        rule.extend(layout.service_key(self.kind));
         rule.extend(self.dnat_to_endpoint(layout, Some(seconds)));
         rule
     }
@@ -109,7 +116,7 @@ impl BalancingChainSpec {
     /// would keep the old endpoint.
     fn affinity_delete_rule(&self, layout: &TableLayout) -> Vec<Expr> {
         let registers = layout.registers();
-        let mut rule = layout.affinity_key(self.node_port);
+        let mut rule = layout.affinity_key(self.kind);
         let delete = DynsetOp::Delete { data: registers.slot };
         rule.extend([Expr::Mark(registers.slot), Expr::Dynamic(registers.affinity, map::AFFINITY, delete)]);
         rule
@@ -119,8 +126,11 @@ impl BalancingChainSpec {
     /// map is full that rule does not match, and the next rule balances without affinity.
     fn random_endpoint_rule(&self, layout: &TableLayout, remember: Option<u32>) -> Vec<Expr> {
         let registers = layout.registers();
-        let mut rule = layout.service_key(self.node_port);
-        let offset = if self.local { LOCAL_SLOTS } else { 0 };
+        let mut rule = layout.service_key(self.kind);
+        let offset = match self.scope {
+            EndpointScope::Cluster => 0,
+            EndpointScope::Local => LOCAL_SLOTS,
+        };
         let random = Expr::Random { to: registers.slot, modulus: self.endpoints, offset };
         rule.extend(as_mark(random, registers.slot));
 
@@ -136,11 +146,11 @@ impl BalancingChainSpec {
     fn dnat_to_endpoint(&self, layout: &TableLayout, remember: Option<u32>) -> Vec<Expr> {
         let registers = layout.registers();
         let address = registers.slot + 1;
-        let port = registers.slot + 1 + registers.width;
+        let port = address + registers.width;
         let mut rule = vec![Expr::Lookup(registers.address, map::ENDPOINTS, address)];
         if let Some(seconds) = remember {
             let update = DynsetOp::Update { data: registers.slot, seconds };
-            rule.extend(layout.affinity_key(self.node_port));
+            rule.extend(layout.affinity_key(self.kind));
             rule.push(Expr::Dynamic(registers.affinity, map::AFFINITY, update));
         }
 

@@ -15,6 +15,7 @@ use super::conntrack::{ConntrackSweeper, StaleConntrackEntries, delete_with_filt
 use super::diff::{DesiredFrontend, ElementChangeCount, ServiceTable, ServiceTableChange};
 use super::ingress_proxy::HostNetwork;
 use super::object::{POLICY_TABLE, TABLE};
+use super::per_family::PerFamily;
 use super::policy::PolicyTable;
 use super::worker::WorkerThread;
 use crate::cidrs::subtract_cidrs;
@@ -22,6 +23,14 @@ use crate::dataplane::PolicyDataplane;
 use crate::netlink::{NetfilterSocket, NftablesMonitor, ethernet_subnets};
 use crate::ruleset::PolicyRules;
 use crate::{Config, Dataplane, Error, Family, FrontendKey, Result, Ruleset, SyncStats, Version};
+
+/// The approximate size of an element in a transaction. The Services of one namespace may fill half of a transaction.
+const ELEMENT_BYTES: usize = 48;
+/// The approximate size of a policy's rule in a transaction.
+const RULE_BYTES: usize = 512;
+/// Number of changes from which a transaction is applied with the event monitor unsubscribed.
+const MONITOR_PAUSE_THRESHOLD: usize = 256;
+const FAMILIES: [Family; 2] = [Family::V4, Family::V6];
 
 /// The nftables dataplane, in the network namespace of the thread that created it.
 ///
@@ -83,8 +92,7 @@ struct NftablesState {
     config: Config,
     requested_service_cidrs: Vec<IpNet>,
     state: CachedServiceTables,
-    /// The network policy tables for IPv4 and IPv6.
-    policies: [PolicyTable; 2],
+    policies: PerFamily<PolicyTable>,
     host: HostNetwork,
 }
 
@@ -92,20 +100,12 @@ struct NftablesState {
 #[derive(Debug)]
 struct CachedServiceTables {
     version: Option<Version>,
-    /// The Service tables for IPv4 and IPv6.
-    tables: [ServiceTable; 2],
+    tables: PerFamily<ServiceTable>,
 }
-
-/// The approximate sizes of an element and of a policy's rule in a transaction. The Services of one namespace may fill
-/// half of it.
-const ELEMENT_BYTES: usize = 48;
-const RULE_BYTES: usize = 512;
-
-const FAMILIES: [Family; 2] = [Family::V4, Family::V6];
 
 impl CachedServiceTables {
     fn new(config: &Config) -> Self {
-        Self { version: None, tables: FAMILIES.map(|family| ServiceTable::new(family, config)) }
+        Self { version: None, tables: PerFamily::from_fn(|family| ServiceTable::new(family, config)) }
     }
 }
 
@@ -205,7 +205,11 @@ impl Dataplane for Nftables {
             // The table is full or was modified externally, for example by `nft flush ruleset`. Rebuild it
             // immediately.
             Err(Error::Refused { message, source }) if base.is_some() => {
-                tracing::warn!(error = message, %source, "nftables tables are full or were modified externally, rebuilding them");
+                tracing::warn!(
+                    message_index = message,
+                    error = %source,
+                    "nftables tables are full or were modified externally, rebuilding them"
+                );
                 let job = RulesetSyncJob::new(ruleset, None);
                 self.blocking(move |inner| inner.run(job)).await
             }
@@ -298,9 +302,6 @@ fn desired_frontend(ruleset: &Ruleset, key: &FrontendKey) -> Option<DesiredFront
     Some(DesiredFrontend { frontend, sources: None })
 }
 
-/// Number of changes from which a transaction is applied with the event monitor unsubscribed.
-const MONITOR_PAUSE_THRESHOLD: usize = 256;
-
 impl NftablesState {
     /// Discards the cached state of the Service tables, which forces a rebuild.
     fn invalidate(&mut self) {
@@ -333,7 +334,7 @@ impl NftablesState {
         // An IP family's table is touched only when needed, because the kernel may lack IPv6.
         let mut cost = ElementChangeCount::default();
         let mut stale = StaleConntrackEntries::default();
-        for (family, table) in FAMILIES.into_iter().zip(&mut self.state.tables) {
+        for (family, table) in self.state.tables.iter_mut() {
             let mut changes: Vec<_> =
                 job.changes.extract_if(.., |change| change.family() == family).collect();
             if job.is_full {
@@ -374,7 +375,7 @@ impl NftablesState {
         // The policy tables' contents are unknown until the kernel commits the transaction, so after a panic
         // or an error in between they are recreated.
         let mut tables = std::mem::take(&mut self.policies);
-        for (family, table) in FAMILIES.into_iter().zip(&mut tables) {
+        for (family, table) in tables.iter_mut() {
             applied.rebuilt |= !table.is_known();
             let cost = table.write_changes(rules, &self.host, family, &mut batch);
             applied.added += cost.added;
@@ -402,7 +403,7 @@ impl NftablesState {
         if self.state.version.is_some() {
             return Ok(());
         }
-        for (family, cached) in FAMILIES.into_iter().zip(&mut self.state.tables) {
+        for (family, cached) in self.state.tables.iter_mut() {
             let mut table = ServiceTable::new(family, &self.config);
             let mut batch = NetlinkBatch::transaction(SUBSYSTEM, Ack::Last);
             if !table.create_empty(&mut batch) {
@@ -419,8 +420,8 @@ impl NftablesState {
 
     /// Deletes unneeded tables that an earlier process may have left behind.
     fn remove_leftovers(&mut self) -> Result<()> {
-        for (at, family) in FAMILIES.into_iter().enumerate() {
-            if self.state.tables.get(at).is_some_and(|table| !table.exists()) {
+        for family in FAMILIES {
+            if !self.state.tables.get(family).exists() {
                 self.destroy(family, ServiceTable::destroy)?;
             }
         }

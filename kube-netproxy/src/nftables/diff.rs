@@ -9,12 +9,12 @@ use ipnet::IpNet;
 use kube_netproxy_netlink::message::NetlinkBatch;
 
 use super::capacity::MapCapacity;
-use super::chain::{BalancingChainSpec, LOCAL_SLOTS, ServiceChain, SnatScope};
+use super::chain::{BalancingChainSpec, EndpointScope, LOCAL_SLOTS, ServiceChain, SnatScope};
 use super::element::{
     DispatchTarget, EncodedElements, MapElement, encode_address, encode_chain, encode_hairpin,
 };
 use super::expr::Verdict;
-use super::layout::TableLayout;
+use super::layout::{FrontendKind, TableLayout};
 use super::map;
 use super::object::{NftMessageType, TABLE, TableWriter};
 use crate::{Backend, Config, Destination, Family, Frontend, FrontendAction, FrontendKey, Masquerade};
@@ -392,14 +392,15 @@ impl InstalledFrontend {
 
     /// Returns this frontend's map elements, sorted.
     fn entries(&self, key: &FrontendKey) -> Vec<MapElement> {
-        let node_port = matches!(key.destination, Destination::NodePort(_));
-        let inside = self.verdict(node_port);
+        let is_node_port = matches!(key.destination, Destination::NodePort(_));
+        let kind = if is_node_port { FrontendKind::NodePort } else { FrontendKind::Address };
+        let inside = self.verdict(kind);
         let mut entries = match &self.frontend.local {
             None => vec![MapElement::Service(inside)],
             Some(local) => vec![
-                MapElement::Service(Verdict::Goto(ServiceChain::Origin { node_port })),
+                MapElement::Service(Verdict::Goto(ServiceChain::Origin(kind))),
                 MapElement::Internal(inside),
-                MapElement::External(self.external_verdict(local, node_port)),
+                MapElement::External(self.external_verdict(local, kind)),
             ],
         };
 
@@ -418,33 +419,36 @@ impl InstalledFrontend {
         entries
     }
 
-    fn verdict(&self, node_port: bool) -> Verdict<ServiceChain> {
+    fn verdict(&self, kind: FrontendKind) -> Verdict<ServiceChain> {
         let snat = match self.frontend.masquerade {
             Masquerade::Outside => SnatScope::External,
             Masquerade::Always => SnatScope::All,
         };
-        self.target_verdict(&self.frontend.target, self.cluster.len(), false, node_port, snat)
+        self.target_verdict(&self.frontend.target, EndpointScope::Cluster, kind, snat)
     }
 
-    fn external_verdict(&self, target: &FrontendAction, node_port: bool) -> Verdict<ServiceChain> {
-        self.target_verdict(target, self.local.len(), true, node_port, SnatScope::Never)
+    fn external_verdict(&self, target: &FrontendAction, kind: FrontendKind) -> Verdict<ServiceChain> {
+        self.target_verdict(target, EndpointScope::Local, kind, SnatScope::Never)
     }
 
     fn target_verdict(
         &self,
         target: &FrontendAction,
-        endpoints: usize,
-        local: bool,
-        node_port: bool,
+        scope: EndpointScope,
+        kind: FrontendKind,
         snat: SnatScope,
     ) -> Verdict<ServiceChain> {
+        let endpoints = match scope {
+            EndpointScope::Cluster => self.cluster.len(),
+            EndpointScope::Local => self.local.len(),
+        };
         match target {
             FrontendAction::Reject => Verdict::Goto(ServiceChain::Reject),
             FrontendAction::Drop => Verdict::Drop,
             FrontendAction::Balance(_) => Verdict::Goto(ServiceChain::Balance(BalancingChainSpec {
                 endpoints: u32::try_from(endpoints).unwrap_or(LOCAL_SLOTS),
-                local,
-                node_port,
+                scope,
+                kind,
                 snat,
                 affinity: self.frontend.affinity,
             })),

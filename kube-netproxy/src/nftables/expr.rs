@@ -38,6 +38,9 @@ const NFT_DYNSET_OP_DELETE: u32 = 2;
 /// An nftables register index, 0 to 15.
 pub(super) type Register = u32;
 
+/// The register for a value or key that a rule loads, tests, and needs no longer.
+pub(super) const SCRATCH: Register = 0;
+
 /// An operation on a dynamic set, which is updated from the packet path.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum DynsetOp {
@@ -124,6 +127,19 @@ pub(super) fn lookup_number(key: Register, map: &'static str, to: Register) -> [
 pub(super) fn as_mark(load: Expr, to: Register) -> [Expr; 5] {
     let mark = to + 1;
     [load, Expr::Mark(mark), Expr::SetMark(to), Expr::Mark(to), Expr::SetMark(mark)]
+}
+
+/// Applies the verdict that a map has for one of the packet's addresses, if there is one.
+pub(super) fn verdict_by_address(family: Family, side: AddressField, map: &'static str) -> [Expr; 2] {
+    [Expr::Address(SCRATCH, family, side), Expr::VerdictMap(SCRATCH, map)]
+}
+
+/// Returns the number of registers that an IP address occupies.
+pub(super) fn address_width(family: Family) -> u32 {
+    match family {
+        Family::V4 => 1,
+        Family::V6 => 4,
+    }
 }
 
 /// Converts an index to the kernel's number for that register. The numbers below `NFT_REG32_00` name the wide ones.

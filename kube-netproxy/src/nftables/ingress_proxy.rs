@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::expr::{AddressField, Expr, Verdict};
+use super::expr::{AddressField, Expr, SCRATCH, Verdict};
 use super::layout::{IPS_DST_NAT, host_order_bytes};
 use crate::ruleset::IngressProxyRules;
 use crate::{Family, Protocol};
@@ -52,10 +52,10 @@ pub(super) fn sets(rules: &IngressProxyRules, subnets: &[IpNet]) -> [(&'static s
 /// Builds the output hook's rule, for this node's proxy.
 pub(super) fn local_proxy_rule(family: Family) -> Vec<Expr> {
     vec![
-        Expr::Priority(0),
-        Expr::Equal(0, host_order_bytes(IngressProxyRules::SOCKET_PRIORITY)),
-        Expr::Address(0, family, AddressField::Destination),
-        Expr::VerdictMap(0, PROXY_BACKENDS),
+        Expr::Priority(SCRATCH),
+        Expr::Equal(SCRATCH, host_order_bytes(IngressProxyRules::SOCKET_PRIORITY)),
+        Expr::Address(SCRATCH, family, AddressField::Destination),
+        Expr::VerdictMap(SCRATCH, PROXY_BACKENDS),
     ]
 }
 
@@ -66,14 +66,14 @@ pub(super) fn remote_proxy_rules(family: Family) -> Vec<Vec<Expr>> {
         for protocol in PROTOCOLS {
             let mut rule = match_high_ttl(family, protocol, min_ttl);
             rule.extend([
-                Expr::Address(0, family, AddressField::Source),
-                Expr::InSet(0, nodes),
+                Expr::Address(SCRATCH, family, AddressField::Source),
+                Expr::InSet(SCRATCH, nodes),
                 // The sending node has not checked the TTL of a packet to a node port or host port of this one.
-                Expr::CtStatus(0),
-                Expr::Bitwise(0, host_order_bytes(IPS_DST_NAT), host_order_bytes(0)),
-                Expr::Equal(0, host_order_bytes(0)),
-                Expr::Address(0, family, AddressField::Destination),
-                Expr::VerdictMap(0, PROXY_BACKENDS),
+                Expr::CtStatus(SCRATCH),
+                Expr::Bitwise(SCRATCH, host_order_bytes(IPS_DST_NAT), host_order_bytes(0)),
+                Expr::Equal(SCRATCH, host_order_bytes(0)),
+                Expr::Address(SCRATCH, family, AddressField::Destination),
+                Expr::VerdictMap(SCRATCH, PROXY_BACKENDS),
             ]);
             rules.push(rule);
         }
@@ -84,17 +84,20 @@ pub(super) fn remote_proxy_rules(family: Family) -> Vec<Vec<Expr>> {
 /// Builds the postrouting hook's rules, which lower the TTL of everything that another node would take for the proxy,
 /// or else drop it.
 pub(super) fn lower_ttl_rules(family: Family, host: &HostNetwork) -> Vec<Vec<Expr>> {
-    let action =
-        if host.may_set_ttl { Expr::SetTtl(0, family, LOWERED_TTL) } else { Expr::Verdict(Verdict::Drop) };
+    let action = if host.may_set_ttl {
+        Expr::SetTtl(SCRATCH, family, LOWERED_TTL)
+    } else {
+        Expr::Verdict(Verdict::Drop)
+    };
 
     let mut rules = Vec::new();
     for protocol in PROTOCOLS {
         let mut rule = match_high_ttl(family, protocol, MIN_ROUTED_TTL);
         rule.extend([
-            Expr::Priority(0),
-            Expr::NotEqual(0, host_order_bytes(IngressProxyRules::SOCKET_PRIORITY)),
-            Expr::Address(0, family, AddressField::Destination),
-            Expr::InSet(0, REMOTE_BACKENDS),
+            Expr::Priority(SCRATCH),
+            Expr::NotEqual(SCRATCH, host_order_bytes(IngressProxyRules::SOCKET_PRIORITY)),
+            Expr::Address(SCRATCH, family, AddressField::Destination),
+            Expr::InSet(SCRATCH, REMOTE_BACKENDS),
             action.clone(),
         ]);
         rules.push(rule);
@@ -105,11 +108,11 @@ pub(super) fn lower_ttl_rules(family: Family, host: &HostNetwork) -> Vec<Vec<Exp
 /// Matches the packets of a connection's client that have at least this TTL.
 fn match_high_ttl(family: Family, protocol: Protocol, min_ttl: u8) -> Vec<Expr> {
     vec![
-        Expr::Ttl(0, family),
-        Expr::AtLeast(0, vec![min_ttl]),
-        Expr::Protocol(0),
-        Expr::Equal(0, vec![protocol.number()]),
-        Expr::CtDirection(0),
-        Expr::Equal(0, vec![IP_CT_DIR_ORIGINAL]),
+        Expr::Ttl(SCRATCH, family),
+        Expr::AtLeast(SCRATCH, vec![min_ttl]),
+        Expr::Protocol(SCRATCH),
+        Expr::Equal(SCRATCH, vec![protocol.number()]),
+        Expr::CtDirection(SCRATCH),
+        Expr::Equal(SCRATCH, vec![IP_CT_DIR_ORIGINAL]),
     ]
 }

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::expr::{AddressField, Expr};
+use super::expr::{AddressField, Expr, SCRATCH};
 use super::layout::{match_inside, match_outside};
 use crate::Family;
 
@@ -30,9 +30,9 @@ pub(super) fn match_ip_block(side: AddressField, range: &IpNet, except: &[IpNet]
     let mut rules = Vec::new();
     for (first, last) in remaining_intervals(range, &except) {
         rules.push(vec![
-            Expr::Address(0, family, side),
-            Expr::AtLeast(0, low_bytes(first, width)),
-            Expr::AtMost(0, low_bytes(last, width)),
+            Expr::Address(SCRATCH, family, side),
+            Expr::AtLeast(SCRATCH, low_bytes(first, width)),
+            Expr::AtMost(SCRATCH, low_bytes(last, width)),
         ]);
     }
     rules

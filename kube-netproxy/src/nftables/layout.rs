@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::IpNet;
 
-use super::expr::{AddressField, Expr, Register, Verdict, lookup_number};
+use super::expr::{AddressField, Expr, Register, SCRATCH, Verdict, address_width, lookup_number};
 use super::map;
 use super::object::{BaseChainHook, MapSpec, hooks};
 use crate::{Config, Family, Protocol};
@@ -45,6 +45,15 @@ pub(super) struct RegisterLayout {
     pub(super) slot: Register,
 }
 
+/// The kind of address at which a Service is reached.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum FrontendKind {
+    /// One IP address of the Service.
+    Address,
+    /// A node port, which matches any address of the node.
+    NodePort,
+}
+
 /// A chain that exists regardless of the Services.
 pub(super) struct StaticChain {
     pub(super) name: &'static str,
@@ -79,10 +88,7 @@ impl TableLayout {
 
     /// Returns the register allocation for this IP family. IPv6 uses all of the registers.
     pub(super) fn registers(&self) -> RegisterLayout {
-        let width = match self.family {
-            Family::V4 => 1,
-            Family::V6 => 4,
-        };
+        let width = address_width(self.family);
         RegisterLayout {
             width,
             affinity: 0,
@@ -100,8 +106,8 @@ impl TableLayout {
     pub(super) fn chains(&self) -> Vec<StaticChain> {
         vec![
             StaticChain::regular("refuse", reject_rules(self.family)),
-            StaticChain::regular("origin", self.origin_rules(false)),
-            StaticChain::regular("origin-node", self.origin_rules(true)),
+            StaticChain::regular("origin", self.origin_rules(FrontendKind::Address)),
+            StaticChain::regular("origin-node", self.origin_rules(FrontendKind::NodePort)),
             StaticChain::regular(
                 "restrict",
                 map::PROTOCOLS.map(|protocol| self.source_range_rule(protocol)).into(),
@@ -135,23 +141,23 @@ impl TableLayout {
     /// cluster DNS IP. Replies are accepted, because a real client's address may lie in the range.
     fn unmatched_rules(&self) -> Vec<Vec<Expr>> {
         let reject_allocated = [
-            Expr::Address(0, self.family, AddressField::Destination),
-            Expr::InSet(0, map::ADDRESSES),
+            Expr::Address(SCRATCH, self.family, AddressField::Destination),
+            Expr::InSet(SCRATCH, map::ADDRESSES),
             Expr::Verdict(Verdict::Goto("refuse".to_owned())),
         ];
         let drop = [Expr::Verdict(Verdict::Drop)];
         let accept_reply = [
-            Expr::CtStatus(0),
-            Expr::Bitwise(0, host_order_bytes(IPS_SEEN_REPLY), host_order_bytes(0)),
-            Expr::NotEqual(0, host_order_bytes(0)),
+            Expr::CtStatus(SCRATCH),
+            Expr::Bitwise(SCRATCH, host_order_bytes(IPS_SEEN_REPLY), host_order_bytes(0)),
+            Expr::NotEqual(SCRATCH, host_order_bytes(0)),
             Expr::Verdict(Verdict::Accept),
         ];
 
         let mut rules = Vec::new();
         for net in &self.service_cidrs {
             let mut unmatched = match_inside(AddressField::Destination, net);
-            unmatched.push(Expr::AddressType(0, AddressField::Destination));
-            unmatched.push(Expr::NotEqual(0, host_order_bytes(RTN_LOCAL)));
+            unmatched.push(Expr::AddressType(SCRATCH, AddressField::Destination));
+            unmatched.push(Expr::NotEqual(SCRATCH, host_order_bytes(RTN_LOCAL)));
 
             rules.push([&unmatched[..], &accept_reply].concat());
             rules.push([&unmatched[..], &reject_allocated].concat());
@@ -161,10 +167,11 @@ impl TableLayout {
     }
 
     fn dispatch_rules(&self) -> Vec<Vec<Expr>> {
-        let mut restrict = self.service_key(false);
+        let mut restrict = self.service_key(FrontendKind::Address);
         restrict.push(Expr::InSet(self.registers().address, map::GUARDED));
         restrict.push(Expr::Verdict(Verdict::Jump("restrict".to_owned())));
-        let mut rules = vec![restrict, self.goto_service_chain(false, map::SERVICES, map::CHAINS)];
+        let mut rules =
+            vec![restrict, self.goto_service_chain(FrontendKind::Address, map::SERVICES, map::CHAINS)];
 
         // Node ports are served at the node's own addresses, except for the loopback ones.
         let loopback = match self.family {
@@ -173,7 +180,7 @@ impl TableLayout {
         };
         let mut to_node = match_address_type(RTN_LOCAL, AddressField::Destination);
         to_node.extend(match_outside(AddressField::Destination, &loopback));
-        let dispatch = self.goto_service_chain(true, map::SERVICES, map::CHAINS);
+        let dispatch = self.goto_service_chain(FrontendKind::NodePort, map::SERVICES, map::CHAINS);
 
         if self.node_port_cidrs.is_empty() {
             rules.push([&to_node[..], &dispatch].concat());
@@ -186,73 +193,78 @@ impl TableLayout {
 
     /// Builds the rule that drops traffic to a restricted address from outside its `loadBalancerSourceRanges`.
     fn source_range_rule(&self, protocol: Protocol) -> Vec<Expr> {
-        let width = self.registers().width;
+        // The set's key is the destination address, the port and the source address, in consecutive registers.
+        let port = SCRATCH + self.registers().width;
+        let source = port + 1;
         vec![
-            Expr::Protocol(0),
-            Expr::Equal(0, vec![protocol.number()]),
-            Expr::Address(0, self.family, AddressField::Destination),
-            Expr::Port(width),
-            Expr::Address(width + 1, self.family, AddressField::Source),
-            Expr::NotInSet(0, map::sources(protocol)),
+            Expr::Protocol(SCRATCH),
+            Expr::Equal(SCRATCH, vec![protocol.number()]),
+            Expr::Address(SCRATCH, self.family, AddressField::Destination),
+            Expr::Port(port),
+            Expr::Address(source, self.family, AddressField::Source),
+            Expr::NotInSet(SCRATCH, map::sources(protocol)),
             Expr::Verdict(Verdict::Drop),
         ]
     }
 
     /// Builds the rules for `externalTrafficPolicy: Local`: traffic from pods and from this node may use any
     /// endpoint, other traffic only local endpoints.
-    fn origin_rules(&self, node_port: bool) -> Vec<Vec<Expr>> {
-        let internal = self.goto_service_chain(node_port, map::INSIDE, map::TARGETS);
+    fn origin_rules(&self, kind: FrontendKind) -> Vec<Vec<Expr>> {
+        let internal = self.goto_service_chain(kind, map::INSIDE, map::TARGETS);
         let mut rules = Vec::new();
         for net in &self.cluster_cidrs {
             rules.push([&match_inside(AddressField::Source, net)[..], &internal].concat());
         }
         for name in &self.interfaces {
-            let from_interface = [Expr::Interface(0), Expr::Equal(0, name.clone())];
+            let from_interface = [Expr::Interface(SCRATCH), Expr::Equal(SCRATCH, name.clone())];
             rules.push([&from_interface[..], &internal].concat());
         }
 
         let from_node = match_address_type(RTN_LOCAL, AddressField::Source);
         rules.push([from_node, self.mark(), internal].concat());
-        rules.push(self.goto_service_chain(node_port, map::OUTSIDE, map::TARGETS));
+        rules.push(self.goto_service_chain(kind, map::OUTSIDE, map::TARGETS));
         rules
     }
 
+    /// Builds the rules that masquerade marked packets, and those of an endpoint that reaches itself through a Service.
     fn postrouting_rules(&self) -> Vec<Vec<Expr>> {
-        let width = self.registers().width;
         let marked = vec![
-            Expr::Mark(0),
-            Expr::Bitwise(0, host_order_bytes(self.mark), host_order_bytes(0)),
-            Expr::Equal(0, host_order_bytes(self.mark)),
-            Expr::Mark(0),
-            Expr::Bitwise(0, host_order_bytes(!self.mark), host_order_bytes(0)),
-            Expr::SetMark(0),
+            Expr::Mark(SCRATCH),
+            Expr::Bitwise(SCRATCH, host_order_bytes(self.mark), host_order_bytes(0)),
+            Expr::Equal(SCRATCH, host_order_bytes(self.mark)),
+            Expr::Mark(SCRATCH),
+            Expr::Bitwise(SCRATCH, host_order_bytes(!self.mark), host_order_bytes(0)),
+            Expr::SetMark(SCRATCH),
             Expr::Masquerade,
         ];
+
+        // The set's key is the source and the destination address, in consecutive registers.
+        let destination = SCRATCH + self.registers().width;
         let hairpin = vec![
-            Expr::CtStatus(0),
-            Expr::Bitwise(0, host_order_bytes(IPS_DST_NAT), host_order_bytes(0)),
-            Expr::NotEqual(0, host_order_bytes(0)),
-            Expr::Address(0, self.family, AddressField::Source),
-            Expr::Address(width, self.family, AddressField::Destination),
-            Expr::InSet(0, map::HAIRPIN),
+            Expr::CtStatus(SCRATCH),
+            Expr::Bitwise(SCRATCH, host_order_bytes(IPS_DST_NAT), host_order_bytes(0)),
+            Expr::NotEqual(SCRATCH, host_order_bytes(0)),
+            Expr::Address(SCRATCH, self.family, AddressField::Source),
+            Expr::Address(destination, self.family, AddressField::Destination),
+            Expr::InSet(SCRATCH, map::HAIRPIN),
             Expr::Masquerade,
         ];
         vec![marked, hairpin]
     }
 
     /// Loads the Service's address, protocol and port into the registers.
-    pub(super) fn service_key(&self, node_port: bool) -> Vec<Expr> {
+    pub(super) fn service_key(&self, kind: FrontendKind) -> Vec<Expr> {
         let registers = self.registers();
-        let mut key = self.service_address(registers.address, node_port);
+        let mut key = self.service_address(registers.address, kind);
         key.extend([Expr::Protocol(registers.protocol), Expr::Port(registers.port)]);
         key
     }
 
     /// Loads the Service's address, the client's, the protocol and the port, over the [`service_key`](Self::service_key).
     /// `nft` reads a masked address only at the start of a key.
-    pub(super) fn affinity_key(&self, node_port: bool) -> Vec<Expr> {
+    pub(super) fn affinity_key(&self, kind: FrontendKind) -> Vec<Expr> {
         let registers = self.registers();
-        let mut key = self.service_address(registers.affinity, node_port);
+        let mut key = self.service_address(registers.affinity, kind);
         key.push(Expr::Address(registers.address, self.family, AddressField::Source));
         key.extend([Expr::Protocol(registers.protocol), Expr::Port(registers.port)]);
         key
@@ -260,9 +272,9 @@ impl TableLayout {
 
     /// A node port has the unspecified address. A constant would be simpler than a mask, but `nft` lists it without a
     /// type, and cannot load that.
-    fn service_address(&self, to: Register, node_port: bool) -> Vec<Expr> {
+    fn service_address(&self, to: Register, kind: FrontendKind) -> Vec<Expr> {
         let mut exprs = vec![Expr::Address(to, self.family, AddressField::Destination)];
-        if node_port {
+        if kind == FrontendKind::NodePort {
             let zeros = address_bytes(self.family.unspecified());
             exprs.push(Expr::Bitwise(to, zeros.clone(), zeros));
         }
@@ -272,9 +284,14 @@ impl TableLayout {
     /// Dispatches a packet to the chain for its Service address, protocol and port. The Service map holds
     /// chain IDs instead of verdicts, because on every change to a verdict map the kernel checks all of its
     /// chains for loops.
-    fn goto_service_chain(&self, node_port: bool, services: &'static str, chains: &'static str) -> Vec<Expr> {
+    fn goto_service_chain(
+        &self,
+        kind: FrontendKind,
+        services: &'static str,
+        chains: &'static str,
+    ) -> Vec<Expr> {
         let registers = self.registers();
-        let mut exprs = self.service_key(node_port);
+        let mut exprs = self.service_key(kind);
         exprs.extend(lookup_number(registers.address, services, registers.slot));
         exprs.push(Expr::VerdictMap(registers.slot, chains));
         exprs
@@ -283,9 +300,9 @@ impl TableLayout {
     /// Marks the packet for masquerading.
     pub(super) fn mark(&self) -> Vec<Expr> {
         vec![
-            Expr::Mark(0),
-            Expr::Bitwise(0, host_order_bytes(!self.mark), host_order_bytes(self.mark)),
-            Expr::SetMark(0),
+            Expr::Mark(SCRATCH),
+            Expr::Bitwise(SCRATCH, host_order_bytes(!self.mark), host_order_bytes(self.mark)),
+            Expr::SetMark(SCRATCH),
         ]
     }
 
@@ -301,7 +318,7 @@ impl TableLayout {
             rule.extend(match_outside(AddressField::Source, net));
         }
         for name in &self.interfaces {
-            rule.extend([Expr::Interface(0), Expr::NotEqual(0, name.clone())]);
+            rule.extend([Expr::Interface(SCRATCH), Expr::NotEqual(SCRATCH, name.clone())]);
         }
         rule.extend(self.mark());
         vec![rule]
@@ -318,29 +335,29 @@ fn sorted_cidrs(family: Family, cidrs: &[IpNet]) -> Vec<IpNet> {
 
 /// Builds the rules that reject every packet, so that the sender fails at once.
 pub(super) fn reject_rules(family: Family) -> Vec<Vec<Expr>> {
-    let tcp = vec![Expr::Protocol(0), Expr::Equal(0, vec![Protocol::Tcp.number()]), Expr::Reset];
+    let tcp = vec![Expr::Protocol(SCRATCH), Expr::Equal(SCRATCH, vec![Protocol::Tcp.number()]), Expr::Reset];
     vec![tcp, vec![Expr::Unreachable(family)]]
 }
 
 /// Matches if the address is in `net`.
 pub(super) fn match_inside(side: AddressField, net: &IpNet) -> Vec<Expr> {
-    load_network(side, net, Expr::Equal(0, address_bytes(net.network())))
+    load_network(side, net, Expr::Equal(SCRATCH, address_bytes(net.network())))
 }
 
 /// Matches if the address is not in `net`.
 pub(super) fn match_outside(side: AddressField, net: &IpNet) -> Vec<Expr> {
-    load_network(side, net, Expr::NotEqual(0, address_bytes(net.network())))
+    load_network(side, net, Expr::NotEqual(SCRATCH, address_bytes(net.network())))
 }
 
 /// Loads the address under the netmask of `net`, and then applies `comparison`.
 fn load_network(side: AddressField, net: &IpNet, comparison: Expr) -> Vec<Expr> {
     let mask = address_bytes(net.netmask());
     let xor = vec![0; mask.len()];
-    vec![Expr::Address(0, Family::of(net.addr()), side), Expr::Bitwise(0, mask, xor), comparison]
+    vec![Expr::Address(SCRATCH, Family::of(net.addr()), side), Expr::Bitwise(SCRATCH, mask, xor), comparison]
 }
 
 fn match_address_type(kind: u32, side: AddressField) -> Vec<Expr> {
-    vec![Expr::AddressType(0, side), Expr::Equal(0, host_order_bytes(kind))]
+    vec![Expr::AddressType(SCRATCH, side), Expr::Equal(SCRATCH, host_order_bytes(kind))]
 }
 
 /// Encodes an interface name: NUL-padded for an exact match or, if it ends in `*`, as an unpadded prefix.

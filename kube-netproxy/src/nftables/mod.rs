@@ -42,6 +42,7 @@ mod ip_block;
 mod layout;
 mod map;
 mod object;
+mod per_family;
 mod policy;
 mod worker;
 

@@ -20,7 +20,7 @@ use kube_netproxy_netlink::message::NetlinkBatch;
 
 use super::diff::ElementChangeCount;
 use super::element::{EncodedElements, encode_address, encode_address_verdict, encode_hairpin};
-use super::expr::{AddressField, Expr, Verdict};
+use super::expr::{AddressField, Expr, SCRATCH, Verdict, address_width, verdict_by_address};
 use super::ingress_proxy::{self, HostNetwork, PROXY_BACKENDS, REMOTE_BACKENDS};
 use super::ip_block::match_ip_block;
 use super::layout::{host_order_bytes, reject_rules};
@@ -240,18 +240,14 @@ fn create_base_chains(host: &HostNetwork, writer: &mut TableWriter<'_>) {
     let family = writer.family;
     writer.chain(EGRESS_CHECK, Some(hooks::EGRESS));
     accept_established_and_own(EGRESS_CHECK, writer);
-    writer
-        .rule(EGRESS_CHECK, &[Expr::Address(0, family, AddressField::Source), Expr::VerdictMap(0, SENDERS)]);
+    writer.rule(EGRESS_CHECK, &verdict_by_address(family, AddressField::Source, SENDERS));
 
     writer.chain(INGRESS_CHECK, Some(hooks::INGRESS));
     for rule in ingress_proxy::remote_proxy_rules(family) {
         writer.rule(INGRESS_CHECK, &rule);
     }
     accept_established_and_own(INGRESS_CHECK, writer);
-    writer.rule(
-        INGRESS_CHECK,
-        &[Expr::Address(0, family, AddressField::Destination), Expr::VerdictMap(0, RECEIVERS)],
-    );
+    writer.rule(INGRESS_CHECK, &verdict_by_address(family, AddressField::Destination, RECEIVERS));
 
     writer.chain(NODE_CHECK, Some(hooks::INPUT));
     accept_established_and_own(NODE_CHECK, writer);
@@ -259,10 +255,10 @@ fn create_base_chains(host: &HostNetwork, writer: &mut TableWriter<'_>) {
         // Without neighbor discovery a pod could not reach its gateway, and so no other host either.
         writer.rule(
             NODE_CHECK,
-            &[Expr::Protocol(0), Expr::Equal(0, vec![ICMPV6]), Expr::Verdict(Verdict::Accept)],
+            &[Expr::Protocol(SCRATCH), Expr::Equal(SCRATCH, vec![ICMPV6]), Expr::Verdict(Verdict::Accept)],
         );
     }
-    writer.rule(NODE_CHECK, &[Expr::Address(0, family, AddressField::Source), Expr::VerdictMap(0, SENDERS)]);
+    writer.rule(NODE_CHECK, &verdict_by_address(family, AddressField::Source, SENDERS));
 
     writer.chain(PROXY_CHECK, Some(hooks::PROXY_OUTPUT));
     writer.rule(PROXY_CHECK, &ingress_proxy::local_proxy_rule(family));
@@ -275,19 +271,20 @@ fn create_base_chains(host: &HostNetwork, writer: &mut TableWriter<'_>) {
 /// Appends the rules that accept established connections, and a pod's traffic to itself.
 fn accept_established_and_own(chain: &str, writer: &mut TableWriter<'_>) {
     let established = [
-        Expr::CtState(0),
-        Expr::Bitwise(0, host_order_bytes(ESTABLISHED_OR_RELATED), host_order_bytes(0)),
-        Expr::NotEqual(0, host_order_bytes(0)),
+        Expr::CtState(SCRATCH),
+        Expr::Bitwise(SCRATCH, host_order_bytes(ESTABLISHED_OR_RELATED), host_order_bytes(0)),
+        Expr::NotEqual(SCRATCH, host_order_bytes(0)),
         Expr::Verdict(Verdict::Accept),
     ];
     writer.rule(chain, &established);
 
+    // The set's key is the source and the destination address, in consecutive registers.
     let family = writer.family;
-    let address_registers = if family == Family::V4 { 1 } else { 4 };
+    let destination = SCRATCH + address_width(family);
     let itself = [
-        Expr::Address(0, family, AddressField::Source),
-        Expr::Address(address_registers, family, AddressField::Destination),
-        Expr::InSet(0, SELF_TRAFFIC_SET),
+        Expr::Address(SCRATCH, family, AddressField::Source),
+        Expr::Address(destination, family, AddressField::Destination),
+        Expr::InSet(SCRATCH, SELF_TRAFFIC_SET),
         Expr::Verdict(Verdict::Accept),
     ];
     writer.rule(chain, &itself);
@@ -371,7 +368,8 @@ fn allow_rules(allowance: &AllowRule, side: AddressField, family: Family) -> Vec
     let peers = match &allowance.peers {
         Peers::Anybody => vec![vec![]],
         Peers::Group(group) => {
-            vec![vec![Expr::Address(0, family, side), Expr::InNamedSet(0, hashed_name("peers", group))]]
+            let set = hashed_name("peers", group);
+            vec![vec![Expr::Address(SCRATCH, family, side), Expr::InNamedSet(SCRATCH, set)]]
         }
         Peers::Range { range, .. } if Family::of(range.addr()) != family => vec![],
         Peers::Range { range, except } => match_ip_block(side, range, except),
@@ -381,13 +379,17 @@ fn allow_rules(allowance: &AllowRule, side: AddressField, family: Family) -> Vec
 
 fn accept_ports(mut rule: Vec<Expr>, ports: Option<PortRange>) -> Vec<Expr> {
     if let Some(PortRange { protocol, first, last }) = ports {
-        rule.extend([Expr::Protocol(0), Expr::Equal(0, vec![protocol.number()])]);
+        rule.extend([Expr::Protocol(SCRATCH), Expr::Equal(SCRATCH, vec![protocol.number()])]);
         let first_bytes = first.to_be_bytes().to_vec();
         let last_bytes = last.to_be_bytes().to_vec();
         if first == last {
-            rule.extend([Expr::Port(0), Expr::Equal(0, first_bytes)]);
+            rule.extend([Expr::Port(SCRATCH), Expr::Equal(SCRATCH, first_bytes)]);
         } else if (first, last) != (0, u16::MAX) {
-            rule.extend([Expr::Port(0), Expr::AtLeast(0, first_bytes), Expr::AtMost(0, last_bytes)]);
+            rule.extend([
+                Expr::Port(SCRATCH),
+                Expr::AtLeast(SCRATCH, first_bytes),
+                Expr::AtMost(SCRATCH, last_bytes),
+            ]);
         }
     }
     rule.push(Expr::Verdict(Verdict::Accept));
