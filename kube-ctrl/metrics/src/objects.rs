@@ -1,44 +1,111 @@
 //! Renders usage as NodeMetrics and PodMetrics objects, lists and tables.
 
-use jiff::Timestamp;
+use std::collections::BTreeMap;
+
+use kube_api_values::duration;
 use kube_api_values::quantity::Quantity;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 
 use crate::route::{GROUP, MetricsKind};
 use crate::source::NodeOrPod;
-use crate::store::ResourceUsage;
+use crate::store::{ResourceUsage, Window};
 
-/// A node with its usage, or a pod with the usage of each container.
+/// The API version of `Table` and `PartialObjectMetadata`.
+const META_V1: &str = "meta.k8s.io/v1";
+const NANOS_PER_UNIT: i128 = 1_000_000_000;
+
+const COLUMNS: &[Column] = &[
+    Column::new("Name", "name", "Name of the resource"),
+    Column::new("cpu", "quantity", ""),
+    Column::new("memory", "quantity", ""),
+    Column::new("Window", "duration", ""),
+];
+
+/// A node or a pod with its usage.
 #[derive(Debug)]
 pub(crate) struct ObjectUsage {
-    pub(crate) kind: MetricsKind,
     pub(crate) object: NodeOrPod,
-    /// Usage by container name. A node has one entry without a name.
-    pub(crate) usage: Vec<(Option<String>, ResourceUsage)>,
+    pub(crate) usage: Usage,
 }
 
-fn format_cpu(nanocores: u64) -> String {
-    Quantity::from(0).with_nanos(nanocores.into()).to_string()
+/// The usage of a node, or of each container of a pod.
+#[derive(Debug)]
+pub(crate) enum Usage {
+    Node(ResourceUsage),
+    Pod(Vec<ContainerUsage>),
 }
 
-fn format_memory(bytes: u64) -> String {
-    // Parse a quantity with a binary suffix, since parsing is the only way to get the `BinarySI` format.
-    let binary: Quantity = "1Ki".parse().unwrap_or(Quantity::from(0));
-    binary.with_nanos(i128::from(bytes) * 1_000_000_000).to_string()
+#[derive(Debug)]
+pub(crate) struct ContainerUsage {
+    pub(crate) name: String,
+    pub(crate) usage: ResourceUsage,
 }
 
-fn resources(usage: &ResourceUsage) -> Value {
-    json!({"cpu": format_cpu(usage.cpu), "memory": format_memory(usage.memory)})
+/// The `includeObject` parameter, which selects how much of each object its table row carries.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum IncludeObject {
+    None,
+    Metadata,
+    Object,
 }
 
-/// Formats milliseconds since the Unix epoch as an RFC 3339 time with whole seconds.
-fn format_time(at: i64) -> String {
-    format!("{:.0}", Timestamp::from_millisecond(at).unwrap_or_default())
+impl IncludeObject {
+    /// Reads the parameter's value. A missing or unknown one selects the metadata.
+    pub(crate) fn from_parameter(value: &str) -> Self {
+        match value {
+            "None" => Self::None,
+            "Object" => Self::Object,
+            _ => Self::Metadata,
+        }
+    }
 }
 
-/// Formats milliseconds as a Go duration, such as `15.02s` or `1m0s`.
-fn format_duration(millis: i64) -> String {
-    kube_api_values::duration::format(jiff::SignedDuration::from_millis(millis.max(0)))
+/// Renders a `NodeMetrics` or a `PodMetrics`.
+pub(crate) fn one(version: &str, measured: &ObjectUsage) -> Value {
+    render(measured.kind().name(), &format!("{GROUP}/{version}"), measured.metrics())
+}
+
+/// Renders a `NodeMetricsList` or a `PodMetricsList`.
+pub(crate) fn list(version: &str, kind: MetricsKind, measured: &[ObjectUsage]) -> Value {
+    let items = measured.iter().map(ObjectUsage::metrics).collect();
+    let list = List { metadata: ListMeta {}, items };
+    render(&format!("{}List", kind.name()), &format!("{GROUP}/{version}"), list)
+}
+
+/// Renders a `PartialObjectMetadata`.
+pub(crate) fn one_metadata(measured: &ObjectUsage) -> Value {
+    render("PartialObjectMetadata", META_V1, PartialObject { metadata: measured.metadata() })
+}
+
+/// Renders a `PartialObjectMetadataList`.
+pub(crate) fn list_metadata(measured: &[ObjectUsage]) -> Value {
+    let items = measured.iter().map(one_metadata).collect();
+    render("PartialObjectMetadataList", META_V1, List { metadata: ListMeta {}, items })
+}
+
+/// Renders a `Table`.
+pub(crate) fn table(version: &str, measured: &[ObjectUsage], include: IncludeObject) -> Value {
+    let rows = measured.iter().map(|object| row(version, object, include)).collect();
+    render("Table", META_V1, Table { metadata: ListMeta {}, column_definitions: COLUMNS, rows })
+}
+
+fn row(version: &str, measured: &ObjectUsage, include: IncludeObject) -> Row {
+    let name = measured.object.metadata.name.clone();
+    let ResourceList { cpu, memory } = measured.total();
+    let window = duration::format(measured.window().length());
+
+    let object = match include {
+        IncludeObject::None => None,
+        IncludeObject::Metadata => Some(one_metadata(measured)),
+        IncludeObject::Object => Some(one(version, measured)),
+    };
+    Row { cells: [name, cpu, memory, window], object }
+}
+
+fn render(kind: &str, api_version: &str, body: impl Serialize) -> Value {
+    serde_json::to_value(WithTypeMeta { kind, api_version, body })
+        .expect("structs and maps with string keys always serialize")
 }
 
 impl MetricsKind {
@@ -51,105 +118,182 @@ impl MetricsKind {
 }
 
 impl ObjectUsage {
-    /// Returns the timestamp and the window of the usage. Containers are sampled at different times, so the
-    /// earliest is used.
-    fn timestamp_and_window(&self) -> (i64, i64) {
-        let spans = self.usage.iter().map(|(_, usage)| (usage.at, usage.window));
-        spans.min().unwrap_or_default()
+    fn kind(&self) -> MetricsKind {
+        match self.usage {
+            Usage::Node(_) => MetricsKind::Node,
+            Usage::Pod(_) => MetricsKind::Pod,
+        }
     }
 
-    fn metadata(&self) -> Value {
-        let source = &self.object.metadata;
-        let (at, _) = self.timestamp_and_window();
-
-        let mut metadata = json!({"name": source.name, "creationTimestamp": format_time(at)});
-        if let Some(namespace) = &source.namespace {
-            metadata["namespace"] = json!(namespace);
-        }
-        if !source.labels.is_empty() {
-            metadata["labels"] = json!(source.labels);
-        }
-        metadata
-    }
-
-    fn to_json(&self) -> Value {
-        let (at, window) = self.timestamp_and_window();
-        let mut object = json!({"metadata": self.metadata(), "timestamp": format_time(at), "window": format_duration(window)});
-        match (self.kind, self.usage.first()) {
-            (MetricsKind::Node, Some((_, usage))) => object["usage"] = resources(usage),
-            _ => {
-                let containers =
-                    self.usage.iter().map(|(name, usage)| json!({"name": name, "usage": resources(usage)}));
-                object["containers"] = containers.collect();
+    /// Returns the window of the usage. Containers are sampled at different times, so the earliest is used.
+    fn window(&self) -> Window {
+        match &self.usage {
+            Usage::Node(usage) => usage.window,
+            Usage::Pod(containers) => {
+                containers.iter().map(|container| container.usage.window).min().unwrap_or_default()
             }
         }
-        object
+    }
+
+    /// Returns the end of the window as an RFC 3339 time with whole seconds.
+    fn timestamp(&self) -> String {
+        format!("{:.0}", self.window().end())
+    }
+
+    /// Returns a node's usage, or the sum over a pod's containers.
+    fn total(&self) -> ResourceList {
+        match &self.usage {
+            Usage::Node(usage) => usage.into(),
+            Usage::Pod(containers) => ResourceList {
+                cpu: format_cpu(containers.iter().map(|container| container.usage.cpu).sum()),
+                memory: format_memory(containers.iter().map(|container| container.usage.memory).sum()),
+            },
+        }
+    }
+
+    fn metadata(&self) -> Metadata<'_> {
+        let source = &self.object.metadata;
+        Metadata {
+            name: &source.name,
+            namespace: source.namespace.as_deref(),
+            creation_timestamp: self.timestamp(),
+            labels: &source.labels,
+        }
+    }
+
+    fn metrics(&self) -> Metrics<'_> {
+        let usage = match &self.usage {
+            Usage::Node(usage) => UsageField::Node { usage: usage.into() },
+            Usage::Pod(containers) => {
+                UsageField::Pod { containers: containers.iter().map(ContainerUsage::metrics).collect() }
+            }
+        };
+        Metrics {
+            metadata: self.metadata(),
+            timestamp: self.timestamp(),
+            window: duration::format(self.window().length()),
+            usage,
+        }
     }
 }
 
-fn with_type_meta(mut object: Value, kind: &str, version: &str) -> Value {
-    object["kind"] = kind.into();
-    object["apiVersion"] = version.into();
-    object
-}
-
-pub(crate) fn one(version: &str, measured: &ObjectUsage) -> Value {
-    with_type_meta(measured.to_json(), measured.kind.name(), &format!("{GROUP}/{version}"))
-}
-
-pub(crate) fn list(version: &str, kind: MetricsKind, measured: &[ObjectUsage]) -> Value {
-    let items: Vec<Value> = measured.iter().map(ObjectUsage::to_json).collect();
-    with_type_meta(
-        json!({"metadata": {}, "items": items}),
-        &format!("{}List", kind.name()),
-        &format!("{GROUP}/{version}"),
-    )
-}
-
-pub(crate) fn one_metadata(measured: &ObjectUsage) -> Value {
-    with_type_meta(json!({"metadata": measured.metadata()}), "PartialObjectMetadata", "meta.k8s.io/v1")
-}
-
-pub(crate) fn list_metadata(measured: &[ObjectUsage]) -> Value {
-    let items: Vec<Value> = measured.iter().map(one_metadata).collect();
-    with_type_meta(json!({"metadata": {}, "items": items}), "PartialObjectMetadataList", "meta.k8s.io/v1")
-}
-
-/// Renders a `Table`. `include` is the `includeObject` parameter, which selects how much of each object its
-/// row carries.
-pub(crate) fn table(version: &str, measured: &[ObjectUsage], include: &str) -> Value {
-    let columns = [
-        column("Name", "name", "Name of the resource"),
-        column("cpu", "quantity", ""),
-        column("memory", "quantity", ""),
-        column("Window", "duration", ""),
-    ];
-    let rows: Vec<Value> = measured.iter().map(|object| row(version, object, include)).collect();
-    with_type_meta(
-        json!({"metadata": {}, "columnDefinitions": columns, "rows": rows}),
-        "Table",
-        "meta.k8s.io/v1",
-    )
-}
-
-fn column(name: &str, format: &str, description: &str) -> Value {
-    json!({"name": name, "type": "string", "format": format, "description": description, "priority": 0})
-}
-
-/// Renders one row. A pod's usage is the sum over its containers.
-fn row(version: &str, measured: &ObjectUsage, include: &str) -> Value {
-    let cpu = measured.usage.iter().map(|(_, usage)| usage.cpu).sum();
-    let memory = measured.usage.iter().map(|(_, usage)| usage.memory).sum();
-    let (_, window) = measured.timestamp_and_window();
-
-    let name = &measured.object.metadata.name;
-    let mut row = json!({"cells": [name, format_cpu(cpu), format_memory(memory), format_duration(window)]});
-    match include {
-        "None" => {}
-        "Object" => row["object"] = one(version, measured),
-        _ => row["object"] = one_metadata(measured),
+impl ContainerUsage {
+    fn metrics(&self) -> ContainerMetrics<'_> {
+        ContainerMetrics { name: &self.name, usage: ResourceList::from(&self.usage) }
     }
-    row
+}
+
+/// A top-level object. The items of a metrics list have no `kind` and `apiVersion`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct WithTypeMeta<'a, T> {
+    kind: &'a str,
+    api_version: &'a str,
+    #[serde(flatten)]
+    body: T,
+}
+
+/// A `NodeMetrics` or a `PodMetrics`.
+#[derive(Serialize)]
+struct Metrics<'a> {
+    metadata: Metadata<'a>,
+    timestamp: String,
+    /// A Go duration, such as `15.02s` or `1m0s`.
+    window: String,
+    #[serde(flatten)]
+    usage: UsageField<'a>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum UsageField<'a> {
+    Node { usage: ResourceList },
+    Pod { containers: Vec<ContainerMetrics<'a>> },
+}
+
+#[derive(Serialize)]
+struct ContainerMetrics<'a> {
+    name: &'a str,
+    usage: ResourceList,
+}
+
+#[derive(Serialize)]
+struct ResourceList {
+    cpu: String,
+    memory: String,
+}
+
+impl From<&ResourceUsage> for ResourceList {
+    fn from(usage: &ResourceUsage) -> Self {
+        Self { cpu: format_cpu(usage.cpu), memory: format_memory(usage.memory) }
+    }
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Metadata<'a> {
+    name: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    namespace: Option<&'a str>,
+    creation_timestamp: String,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    labels: &'a BTreeMap<String, String>,
+}
+
+#[derive(Serialize)]
+struct PartialObject<'a> {
+    metadata: Metadata<'a>,
+}
+
+#[derive(Serialize)]
+struct List<T> {
+    metadata: ListMeta,
+    items: Vec<T>,
+}
+
+/// A list's metadata, which is empty because metrics have no resource version.
+#[derive(Serialize)]
+struct ListMeta {}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Table {
+    metadata: ListMeta,
+    column_definitions: &'static [Column],
+    rows: Vec<Row>,
+}
+
+#[derive(Serialize)]
+struct Column {
+    name: &'static str,
+    #[serde(rename = "type")]
+    type_: &'static str,
+    format: &'static str,
+    description: &'static str,
+    priority: i32,
+}
+
+impl Column {
+    const fn new(name: &'static str, format: &'static str, description: &'static str) -> Self {
+        Self { name, type_: "string", format, description, priority: 0 }
+    }
+}
+
+#[derive(Serialize)]
+struct Row {
+    /// One cell for each of [`COLUMNS`].
+    cells: [String; 4],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    object: Option<Value>,
+}
+
+fn format_cpu(nanocores: u64) -> String {
+    Quantity::from(0).with_nanos(nanocores.into()).to_string()
+}
+
+fn format_memory(bytes: u64) -> String {
+    let nanos = i128::from(bytes) * NANOS_PER_UNIT;
+    Quantity::from(0).with_nanos(nanos).with_binary_format().to_string()
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use tower::Service;
 
 use crate::Config;
 use crate::accept::ResponseFormat;
-use crate::objects::{self, ObjectUsage};
+use crate::objects::{self, ContainerUsage, IncludeObject, ObjectUsage, Usage};
 use crate::route::{GROUP, MetricsApiRoute, MetricsKind, MetricsTarget, VERSIONS};
 use crate::source::{self, NodeOrPod};
 use crate::store::MetricsStore;
@@ -141,7 +141,7 @@ impl MetricsServer {
         let measured: Vec<ObjectUsage> =
             found.into_iter().filter_map(|object| self.usage_of(kind, object)).collect();
 
-        let include = source::parameter(query, "includeObject");
+        let include = IncludeObject::from_parameter(source::parameter(query, "includeObject"));
         let Some(name) = target.name else {
             return Ok(match format {
                 ResponseFormat::Table => objects::table(target.version, &measured, include),
@@ -164,7 +164,7 @@ impl MetricsServer {
     fn usage_of(&self, kind: MetricsKind, object: NodeOrPod) -> Option<ObjectUsage> {
         let store = self.0.store.read();
         let usage = match kind {
-            MetricsKind::Node => vec![(None, store.node(&object.metadata.name)?)],
+            MetricsKind::Node => Usage::Node(store.node(&object.metadata.name)?),
             MetricsKind::Pod => {
                 if object.status.phase != "Running" {
                     return None;
@@ -173,11 +173,14 @@ impl MetricsServer {
                 // Only the pod's own node is believed.
                 let name: text::PodKey = (object.metadata.namespace.clone()?, object.metadata.name.clone());
                 let containers = store.pod(&object.spec.node_name, &name)?;
-                containers.into_iter().map(|(name, usage)| (Some(name.to_owned()), usage)).collect()
+                let containers = containers
+                    .into_iter()
+                    .map(|(name, usage)| ContainerUsage { name: name.to_owned(), usage });
+                Usage::Pod(containers.collect())
             }
         };
         drop(store);
-        Some(ObjectUsage { kind, object, usage })
+        Some(ObjectUsage { object, usage })
     }
 }
 

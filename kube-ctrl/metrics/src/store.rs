@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 
+use jiff::{SignedDuration, Timestamp};
+
 use crate::text::{MetricsBatch, MetricsPoint, PodKey};
 
 /// The minimum container age, in milliseconds, for computing usage from one sample. A younger container's
@@ -18,13 +20,30 @@ struct SamplePair {
 /// The CPU and memory usage of a node or container over a time window.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ResourceUsage {
-    /// The end of the window, in milliseconds since the Unix epoch. `window` is its length in milliseconds.
-    pub(crate) at: i64,
-    pub(crate) window: i64,
+    pub(crate) window: Window,
     /// CPU usage in nanocores.
     pub(crate) cpu: u64,
     /// The memory working set in bytes.
     pub(crate) memory: u64,
+}
+
+/// The time between two samples. Windows are ordered by their end, then by their length.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Window {
+    /// Milliseconds since the Unix epoch, as the kubelet reported them.
+    end_millis: i64,
+    length_millis: i64,
+}
+
+impl Window {
+    /// Returns the time of the later sample, or the Unix epoch if the kubelet reported one out of range.
+    pub(crate) fn end(self) -> Timestamp {
+        Timestamp::from_millisecond(self.end_millis).unwrap_or_default()
+    }
+
+    pub(crate) fn length(self) -> SignedDuration {
+        SignedDuration::from_millis(self.length_millis)
+    }
 }
 
 impl SamplePair {
@@ -55,14 +74,16 @@ impl SamplePair {
         let before = self.previous?;
 
         // The counter starts again at a restart.
-        let window = last.at - before.at;
-        if window <= 0 || last.start < before.start {
+        let length_millis = last.at - before.at;
+        if length_millis <= 0 || last.start < before.start {
             return None;
         }
         let used = last.cpu_nanos.checked_sub(before.cpu_nanos)?;
 
-        let cpu = u128::from(used) * 1000 / u128::from(window.unsigned_abs());
-        Some(ResourceUsage { at: last.at, window, cpu: u64::try_from(cpu).ok()?, memory: last.memory })
+        // A nanocore is one nanosecond of CPU time per second.
+        let cpu = u128::from(used) * 1000 / u128::from(length_millis.unsigned_abs());
+        let window = Window { end_millis: last.at, length_millis };
+        Some(ResourceUsage { window, cpu: u64::try_from(cpu).ok()?, memory: last.memory })
     }
 }
 
@@ -152,7 +173,7 @@ mod tests {
             store.update(vec![("n1".into(), batch)], 15_000);
         }
         assert_eq!(store.pod("n2", &pod), None, "another node knows nothing of it");
-        store.pod("n1", &pod).map(|usage| (usage[0].1.cpu / 1_000_000, usage[0].1.window / 1000))
+        store.pod("n1", &pod).map(|usage| (usage[0].1.cpu / 1_000_000, usage[0].1.window.length().as_secs()))
     }
 
     #[test]
@@ -187,7 +208,8 @@ mod tests {
         scrape(&mut store, 10);
         assert!(store.has_new_node() && store.node("n1").is_none());
         scrape(&mut store, 12);
-        let expected = ResourceUsage { at: 12_000, window: 2000, cpu: 100_000_000, memory: 5 };
+        let window = Window { end_millis: 12_000, length_millis: 2000 };
+        let expected = ResourceUsage { window, cpu: 100_000_000, memory: 5 };
         assert_eq!((store.has_new_node(), store.node("n1")), (false, Some(expected)));
         store.update(Vec::new(), 15_000);
         assert_eq!(store.node("n1"), None);

@@ -26,9 +26,34 @@ pub(crate) struct RouteController {
     period: Duration,
 }
 
-/// The nodes with a pod CIDR, each with the error message if its route could not be created.
+/// The outcome of a sync for each node with a pod CIDR.
 #[derive(Debug)]
-pub(crate) struct RoutesReconcileInput(pub(super) Vec<(Arc<Node>, Option<String>)>);
+pub(crate) struct RoutesReconcileInput {
+    pub(super) nodes: Vec<NodeRoutes>,
+}
+
+#[derive(Debug)]
+pub(super) struct NodeRoutes {
+    pub(super) node: Arc<Node>,
+    pub(super) state: RouteState,
+}
+
+/// Whether the routes to a node exist.
+#[derive(Debug)]
+pub(super) enum RouteState {
+    Created,
+    /// A route could not be created. The message is the text of the node's Event.
+    Failed {
+        message: String,
+    },
+}
+
+/// The difference between the cloud's routes and those that the nodes need.
+#[derive(Debug)]
+pub(super) struct RouteDiff {
+    pub(super) missing: Vec<Route>,
+    pub(super) stale: Vec<Route>,
+}
 
 impl RouteController {
     /// Creates a controller for routes within the configured cluster CIDRs.
@@ -58,11 +83,7 @@ fn desired_routes(node: &Node) -> impl Iterator<Item = Route> {
 }
 
 /// Returns the routes to create and the routes to delete. Routes outside the cluster CIDRs are never deleted.
-pub(super) fn diff_routes(
-    existing: &[Route],
-    nodes: &[Arc<Node>],
-    cidrs: &[IpNet],
-) -> (Vec<Route>, Vec<Route>) {
+pub(super) fn diff_routes(existing: &[Route], nodes: &[Arc<Node>], cidrs: &[IpNet]) -> RouteDiff {
     let desired: BTreeSet<Route> = nodes.iter().flat_map(|node| desired_routes(node)).collect();
     let missing = desired.iter().filter(|route| !existing.contains(route)).cloned().collect();
 
@@ -73,7 +94,7 @@ pub(super) fn diff_routes(
             stale.push(route.clone());
         }
     }
-    (missing, stale)
+    RouteDiff { missing, stale }
 }
 
 impl Reconcile for RouteController {
@@ -103,7 +124,7 @@ impl Reconcile for RouteController {
             Error::Pending(format!("failed to list routes of cloud provider {}: {error}", self.cloud.name()))
         })?;
         let nodes = self.nodes.list();
-        let (missing, stale) = diff_routes(&existing, &nodes, &self.cidrs);
+        let RouteDiff { missing, stale } = diff_routes(&existing, &nodes, &self.cidrs);
 
         // Delete stale routes first, because a destination can have only one route.
         for route in &stale {
@@ -133,20 +154,23 @@ impl Reconcile for RouteController {
         let mut outcomes = Vec::new();
         for node in nodes {
             if desired_routes(&node).next().is_some() {
-                let failure = failures.get(node.metadata.name.as_deref().unwrap_or_default()).cloned();
-                outcomes.push((node, failure));
+                let state = match failures.get(node.metadata.name.as_deref().unwrap_or_default()) {
+                    Some(message) => RouteState::Failed { message: message.clone() },
+                    None => RouteState::Created,
+                };
+                outcomes.push(NodeRoutes { node, state });
             }
         }
-        Ok(Some(RoutesReconcileInput(outcomes)))
+        Ok(Some(RoutesReconcileInput { nodes: outcomes }))
     }
 
     fn plan(&self, view: &RoutesReconcileInput, now: Timestamp) -> Plan {
         let mut actions = Vec::new();
-        for (node, failure) in &view.0 {
-            if let Some(message) = failure {
+        for NodeRoutes { node, state } in &view.nodes {
+            if let RouteState::Failed { message } = state {
                 actions.push(EventToRecord::warning(node.as_ref(), "FailedToCreateRoute", message).into());
             }
-            if let Some(patch) = network_condition_patch(node, failure.is_none(), now) {
+            if let Some(patch) = network_condition_patch(node, state, now) {
                 actions.push(patch);
             }
         }
@@ -156,11 +180,10 @@ impl Reconcile for RouteController {
 
 /// Returns the patch that sets a node's `NetworkUnavailable` condition, or `None` if the condition is up
 /// to date.
-pub(super) fn network_condition_patch(node: &Node, has_route: bool, now: Timestamp) -> Option<Action> {
-    let (status, reason, message) = if has_route {
-        ("False", "RouteCreated", "RouteController created a route")
-    } else {
-        ("True", "NoRouteCreated", "RouteController failed to create a route")
+fn network_condition_patch(node: &Node, state: &RouteState, now: Timestamp) -> Option<Action> {
+    let (status, reason, message) = match state {
+        RouteState::Created => ("False", "RouteCreated", "RouteController created a route"),
+        RouteState::Failed { .. } => ("True", "NoRouteCreated", "RouteController failed to create a route"),
     };
 
     let mut conditions =

@@ -1,5 +1,5 @@
 use super::lifecycle::{self, CloudInstanceState};
-use super::route::diff_routes;
+use super::route::{NodeRoutes, RouteDiff, RouteState, RoutesReconcileInput, diff_routes};
 use super::{service, *};
 use crate::runner::{Action, Informer, Informers, Key, Plan, Reconcile};
 use k8s_openapi::api::core::v1::{Node, Service};
@@ -82,8 +82,8 @@ fn route_diff_ignores_routes_outside_cluster_cidrs() {
         node("b", json!({"podCIDRs": ["10.244.1.0/24"]})),
     ];
     let existing = [route("a", "10.244.0.0/24"), route("gone", "10.244.2.0/24"), route("", "192.168.0.0/24")];
-    let (new, stale) = diff_routes(&existing, &nodes, &["10.244.0.0/16".parse().unwrap()]);
-    assert_eq!((new, stale), (vec![route("b", "10.244.1.0/24")], vec![route("gone", "10.244.2.0/24")]));
+    let RouteDiff { missing, stale } = diff_routes(&existing, &nodes, &["10.244.0.0/16".parse().unwrap()]);
+    assert_eq!((missing, stale), (vec![route("b", "10.244.1.0/24")], vec![route("gone", "10.244.2.0/24")]));
 }
 
 fn service_with_ip(name: &str, spec: Value, ip: &str) -> Service {
@@ -206,7 +206,8 @@ async fn route_creation_failure_sets_condition_and_emits_event() {
         Arc::new(super::MemoryCloud::default()),
         &Default::default(),
     );
-    let view = super::route::RoutesReconcileInput(vec![(node("a", json!({})), Some("no".into()))]);
+    let state = RouteState::Failed { message: "no".into() };
+    let view = RoutesReconcileInput { nodes: vec![NodeRoutes { node: node("a", json!({})), state }] };
     let summary = format!("{:?}", routes.plan(&view, jiff::Timestamp::UNIX_EPOCH));
     assert!(summary.contains("FailedToCreateRoute") && summary.contains("NoRouteCreated"), "{summary}");
 }

@@ -11,16 +11,16 @@ pub(crate) struct UpstreamControllerNames {
     name: &'static str,
     /// The legacy name that `--controllers` also accepts.
     alias: Option<&'static str>,
-    /// The controller's service account in `kube-system`. Empty for the token controller, which uses the
+    /// The controller's service account in `kube-system`. `None` for the token controller, which uses the
     /// controller manager's own credentials.
-    pub(crate) account: &'static str,
+    pub(crate) account: Option<&'static str>,
     /// The names of the controller's work queues in metrics.
     pub(crate) queues: &'static [&'static str],
 }
 
 /// Describes a controller that has no alias, and whose service account has the controller's name.
 const fn controller(name: &'static str, queues: &'static [&'static str]) -> UpstreamControllerNames {
-    UpstreamControllerNames { name, alias: None, account: name, queues }
+    UpstreamControllerNames { name, alias: None, account: Some(name), queues }
 }
 
 impl UpstreamControllerNames {
@@ -29,7 +29,11 @@ impl UpstreamControllerNames {
     }
 
     const fn account(self, account: &'static str) -> Self {
-        Self { account, ..self }
+        Self { account: Some(account), ..self }
+    }
+
+    const fn without_account(self) -> Self {
+        Self { account: None, ..self }
     }
 }
 
@@ -117,7 +121,7 @@ const UPSTREAM_NAMES: &[UpstreamControllerNames] = &[
         .account("service-account-controller"),
     controller("serviceaccount-token-controller", &["serviceaccount_tokens_service"])
         .alias("serviceaccount-token")
-        .account(""),
+        .without_account(),
     controller("statefulset-controller", &["statefulset"]).alias("statefulset"),
     controller("storage-version-migrator-controller", &["storage-version-migrator-controller"]),
     controller("taint-eviction-controller", &["noexec_taint_pod"]).account("node-controller"),
@@ -152,7 +156,7 @@ mod tests {
         for name in all() {
             assert!(!names(name).queues.is_empty(), "{name}");
         }
-        assert_eq!(names("deployment-controller").account, "deployment-controller");
+        assert_eq!(names("deployment-controller").account, Some("deployment-controller"));
         assert_eq!(resolve_alias("bootstrapsigner"), Some("bootstrap-signer-controller"));
         assert_eq!(resolve_alias(""), None);
     }

@@ -7,7 +7,8 @@ use crate::metrics::Metrics;
 use crate::runner::failure_log::FailureLog;
 use crate::runner::recent_kinds;
 use crate::runner::{
-    DynController, DynControllerAdapter, Executor, Informers, Queue, Reconcile, Recorder, Wiring, Worker,
+    CachedFields, DynController, DynControllerAdapter, Executor, Informers, Queue, Reconcile, Recorder,
+    Wiring, Worker,
 };
 use futures::future::join_all;
 use kube::Client;
@@ -31,8 +32,8 @@ pub(super) struct ControllerContext {
     pub(super) tasks: TaskTracker,
     pub(super) shutdown: CancellationToken,
     pub(super) client_factory: Option<ClientFactory>,
-    /// The service account of the next controller added, or empty to use the manager's own client.
-    pub(super) account: String,
+    /// The service account of the next controller added, or `None` to use the manager's own client.
+    pub(super) account: Option<String>,
     /// Whether the next controller added is a custom controller.
     pub(super) is_custom: bool,
     /// The metric names of the next work queues. The last name is reused for any further queues; if there is
@@ -56,7 +57,8 @@ pub(super) struct PendingController {
 impl ControllerContext {
     /// Registers a controller. Its workers start once the informer caches that it requests have synced.
     pub(super) fn add<R: Reconcile>(&mut self, make: impl FnOnce(&Arc<Informers>) -> R) -> Result<()> {
-        let informers = Arc::new(self.informers.share(self.client(), self.is_custom));
+        let fields = if self.is_custom { CachedFields::All } else { CachedFields::Lean };
+        let informers = Arc::new(self.informers.share(self.client(), fields));
         self.wire(Arc::new(DynControllerAdapter(Arc::new(make(&informers)))), informers);
         Ok(())
     }
@@ -116,8 +118,8 @@ impl ControllerContext {
 
     /// Returns the client for the next controller added, using its service account if configured.
     pub(super) fn client(&self) -> Client {
-        match &self.client_factory {
-            Some(client_of) if !self.account.is_empty() => client_of(&self.account),
+        match (&self.client_factory, &self.account) {
+            (Some(client_of), Some(account)) => client_of(account),
             _ => self.informers.client(),
         }
     }

@@ -153,7 +153,7 @@ impl ControllerManager {
     /// It uses the manager's client, whose [permissions](crate::runner#permissions) must include writing Events.
     #[must_use]
     pub fn with<R: Reconcile>(self, make: impl FnOnce(&Arc<Informers>) -> R + Send + Sync + 'static) -> Self {
-        self.with_account("", make)
+        self.with_controller(None, ControllerOrigin::Custom, make)
     }
 
     /// Adds a custom controller that runs under its own service account when [`ControllerManager::acting_as`] is used.
@@ -163,16 +163,17 @@ impl ControllerManager {
         account: &str,
         make: impl FnOnce(&Arc<Informers>) -> R + Send + Sync + 'static,
     ) -> Self {
-        self.with_controller(account, ControllerOrigin::Custom, make)
+        self.with_controller(Some(account), ControllerOrigin::Custom, make)
     }
 
     fn with_controller<R: Reconcile>(
         mut self,
-        account: &str,
+        account: Option<&str>,
         origin: ControllerOrigin,
         make: impl FnOnce(&Arc<Informers>) -> R + Send + Sync + 'static,
     ) -> Self {
-        let account = account.to_owned();
+        // An empty name from a caller names no account, so the manager's own client is used.
+        let account = account.filter(|name| !name.is_empty()).map(str::to_owned);
         self.custom_controllers.push(Box::new(move |context| {
             context.account = account;
             context.is_custom = origin == ControllerOrigin::Custom;
@@ -208,7 +209,7 @@ impl ControllerManager {
             tasks: tasks.clone(),
             shutdown: shutdown.clone(),
             client_factory: self.client_factory,
-            account: String::new(),
+            account: None,
             is_custom: false,
             queue_names: &[],
             metrics: self.metrics,
@@ -222,7 +223,7 @@ impl ControllerManager {
         for descriptor in CONTROLLER_DESCRIPTORS.iter().filter(|descriptor| self.config.runs(descriptor.name))
         {
             let names = controller_names::names(descriptor.name);
-            context.account = names.account.to_owned();
+            context.account = names.account.map(str::to_owned);
             context.queue_names = names.queues;
             (descriptor.start)(&mut context)?;
         }
@@ -268,7 +269,7 @@ pub fn with_built_in<R: Reconcile>(
     account: &str,
     make: impl FnOnce(&Arc<Informers>) -> R + Send + Sync + 'static,
 ) -> ControllerManager {
-    manager.with_controller(account, ControllerOrigin::BuiltIn, make)
+    manager.with_controller(Some(account), ControllerOrigin::BuiltIn, make)
 }
 
 /// Records in `log` why the manager's custom controllers make no progress.

@@ -12,6 +12,7 @@ use crate::devices::{devicetainteviction, resourceclaim};
 use crate::error::Result;
 use crate::networking::{endpoints, endpointslice, endpointslicemirroring, servicecidr};
 use crate::nodes::{nodeipam, nodelifecycle, tainteviction, ttl};
+use crate::runner::CachedFields;
 use crate::storage::{
     attachdetach, ephemeralvolume, persistentvolume, selinuxwarning, volumeexpansion, volumeprotection,
 };
@@ -50,7 +51,9 @@ const fn descriptor(
 pub(super) const CONTROLLER_DESCRIPTORS: &[ControllerDescriptor] = &[
     descriptor("namespace-controller", |s| s.add(namespace::NamespaceController::new)),
     descriptor("serviceaccount-controller", |s| s.add(serviceaccount::ServiceAccountController::new)),
-    descriptor("root-ca-certificate-publisher-controller", |s| s.add_with(serviceaccount::RootCaPublisher::new)),
+    descriptor("root-ca-certificate-publisher-controller", |s| {
+        s.add_with(serviceaccount::RootCaPublisher::new)
+    }),
     descriptor("replicaset-controller", |s| s.add(replicaset::ReplicaSetController::new)),
     descriptor("deployment-controller", |s| s.add(deployment::DeploymentController::new)),
     descriptor("statefulset-controller", |s| s.add(statefulset::StatefulSetController::new)),
@@ -100,7 +103,8 @@ pub(super) const CONTROLLER_DESCRIPTORS: &[ControllerDescriptor] = &[
     }),
     descriptor("ephemeral-volume-controller", |s| s.add(ephemeralvolume::EphemeralVolumeController::new)),
     descriptor(SELINUX_WARNING, |s| {
-        let controller = selinuxwarning::SeLinuxWarningController::new(&s.informers.share(s.client(), true));
+        let informers = s.informers.share(s.client(), CachedFields::All);
+        let controller = selinuxwarning::SeLinuxWarningController::new(&informers);
         s.add(|_| controller)
     }),
     descriptor("serviceaccount-token-controller", |s| {
@@ -151,9 +155,8 @@ pub(super) const CONTROLLER_DESCRIPTORS: &[ControllerDescriptor] = &[
     }),
     descriptor("storage-version-migrator-controller", |s| s.add(storageversionmigrator::Migrator::new)),
     descriptor("garbage-collector-controller", |s| {
-        let collector =
-            garbagecollector::GarbageCollector::new(&Arc::new(s.informers.share(s.client(), false)))
-                .with_metrics(s.metrics.clone());
+        let informers = Arc::new(s.informers.share(s.client(), CachedFields::Lean));
+        let collector = garbagecollector::GarbageCollector::new(&informers).with_metrics(s.metrics.clone());
         let discovery = collector.clone().watch_resources(s.tasks.clone(), s.shutdown.clone());
         s.informers.critical_tasks().spawn(&s.tasks, discovery);
         s.add(|_| collector)

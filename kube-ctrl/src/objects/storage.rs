@@ -78,24 +78,37 @@ pub(crate) fn key_of(reference: &ObjectReference) -> Key {
     )
 }
 
-/// Returns the PVCs that a pod's volumes reference, each with whether it backs a generic ephemeral volume.
-pub(crate) fn claims_of(pod: &Pod) -> impl Iterator<Item = (Key, bool)> {
-    let namespace = pod.metadata.namespace.as_deref();
-    let name = pod.metadata.name.as_deref();
+/// A PVC that a pod's volume references.
+#[derive(Debug)]
+pub(crate) struct PodClaim {
+    pub(crate) key: Key,
+    /// Whether the PVC backs a generic ephemeral volume.
+    pub(crate) is_ephemeral: bool,
+}
+
+/// Returns the PVCs that a pod's volumes reference.
+pub(crate) fn claims_of(pod: &Pod) -> impl Iterator<Item = PodClaim> {
+    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+    let pod_name = pod.metadata.name.as_deref().unwrap_or_default();
     let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
     volumes.filter_map(move |volume| {
-        let (claim, is_ephemeral) = match (&volume.persistent_volume_claim, &volume.ephemeral) {
-            (Some(claim), _) => (claim.claim_name.clone(), false),
-            (None, Some(_)) => (format!("{}-{}", name.unwrap_or_default(), volume.name), true),
-            (None, None) => return None,
-        };
-        Some((Key::new(namespace.unwrap_or_default(), claim), is_ephemeral))
+        if let Some(source) = &volume.persistent_volume_claim {
+            let key = Key::new(namespace, source.claim_name.clone());
+            Some(PodClaim { key, is_ephemeral: false })
+        } else if volume.ephemeral.is_some() {
+            let key = Key::new(namespace, format!("{pod_name}-{}", volume.name));
+            Some(PodClaim { key, is_ephemeral: true })
+        } else {
+            None
+        }
     })
 }
 
 /// Returns the index values for [`BY_CLAIM`]: the PVCs that a pod references, unless the pod is in a terminal
 /// phase.
 pub(crate) fn claim_index_values(pod: &Pod) -> Vec<String> {
-    let named = claims_of(pod).map(|(claim, _)| claim.to_string());
-    if pods::is_terminal(pod) { Vec::new() } else { named.collect() }
+    if pods::is_terminal(pod) {
+        return Vec::new();
+    }
+    claims_of(pod).map(|claim| claim.key.to_string()).collect()
 }

@@ -36,6 +36,14 @@ pub struct Informers {
     full_objects: bool,
 }
 
+/// The fields that a controller needs in the cached objects of the kinds that it requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CachedFields {
+    All,
+    /// Only the fields that the built-in controllers read.
+    Lean,
+}
+
 #[derive(Default)]
 struct InformerFactoryState {
     typed: HashMap<TypeId, Box<dyn Any + Send + Sync>>,
@@ -195,13 +203,13 @@ impl Informers {
 
     /// Returns a handle to the same caches for another controller. It waits only for the kinds that it
     /// requests, and sends all other requests with `client`.
-    pub(crate) fn share(&self, client: Client, full_objects: bool) -> Self {
+    pub(crate) fn share(&self, client: Client, fields: CachedFields) -> Self {
         Self {
             client,
             shared: self.shared.clone(),
             requested: Mutex::default(),
             optional: Mutex::default(),
-            full_objects,
+            full_objects: fields == CachedFields::All,
         }
     }
 
@@ -434,7 +442,7 @@ mod tests {
     #[tokio::test]
     async fn custom_controller_does_not_make_trimmed_pods_full() {
         let informers = Informers::lean(Informers::unresponsive().client(), 1, None);
-        informers.share(informers.client(), true).get::<Pod>();
+        informers.share(informers.client(), CachedFields::All).get::<Pod>();
         assert!(!informers.shared.lock().caches_full_objects(TypeId::of::<Pod>()));
     }
 }

@@ -60,6 +60,7 @@ mod tests;
 pub(crate) use metadata_cache::{DynObjectMetadata, MetadataCache};
 
 pub use action::{Action, Delete, EventToRecord, Patch, Plan, SuccessFailureEvents};
+pub(crate) use informers::CachedFields;
 pub use informers::Informers;
 pub use kube_ctrl_informer::events::Severity;
 pub use kube_ctrl_informer::{Cached, Change, IndexFn, Informer, Key, revision_of};

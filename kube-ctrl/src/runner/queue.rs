@@ -38,15 +38,33 @@ pub struct Queue {
 // The queue shares only metric counters with other code, so a panic cannot leave shared state inconsistent.
 impl std::panic::UnwindSafe for Queue {}
 
+/// The phase of a key that a worker has taken.
+#[derive(Clone, Copy, Debug)]
+enum Processing {
+    Running {
+        since: Instant,
+    },
+    /// The worker is done, but the key is withheld from the workers until its cooldown ends.
+    CoolingDown,
+}
+
+impl Processing {
+    fn running_for(self) -> Option<Duration> {
+        match self {
+            Self::Running { since } => Some(since.elapsed()),
+            Self::CoolingDown => None,
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 struct WorkQueueState {
     ready: ReadyKeys,
     /// The time at which each queued key was added.
     waiting: HashMap<Key, Instant>,
     occupancy: QueueOccupancy,
-    /// The time at which processing of each key started, or `None` for a processed key that is still withheld
-    /// from the workers.
-    processing: HashMap<Key, Option<Instant>>,
+    /// The keys that do not become ready when they are added, until they are released.
+    processing: HashMap<Key, Processing>,
     /// The processed keys that are withheld from the workers for a cooldown, ordered by the time at which it ends.
     cooling_down: BTreeSet<(Instant, Key)>,
     delayed: BTreeSet<(Instant, Key)>,
@@ -161,30 +179,21 @@ impl Queue {
     /// Waits for the next key, or returns `None` once the queue is closed. Cancel safe.
     pub(crate) async fn next(&self) -> Option<Key> {
         loop {
-            let wait = {
+            // The block ends the lock before the wait.
+            let deadline = {
                 let mut state = self.state.lock();
                 if state.closed {
                     return None;
                 }
-                let now = Instant::now();
-                while let Some(key) = state.pop_cooled_down(now) {
-                    state.release(&key);
-                }
-                while let Some(key) = state.pop_due(now) {
-                    self.push(&mut state, key);
-                }
-                if let Some((key, waited)) = state.pop() {
-                    self.metrics.depth.dec();
-                    self.metrics.queue_duration.observe(waited.as_secs_f64());
-                    if state.ready.can_pop() {
-                        self.wake.notify_one();
-                    }
+
+                self.fire_timers(&mut state);
+                if let Some(key) = self.take_ready(&mut state) {
                     return Some(key);
                 }
-                let next = [state.delayed.first(), state.cooling_down.first()];
-                next.into_iter().flatten().map(|(at, _)| *at).min()
+                state.next_deadline()
             };
-            match wait {
+
+            match deadline {
                 None => self.wake.notified().await,
                 Some(at) => {
                     // A timeout only means that a key is due, which the next pass finds.
@@ -192,6 +201,30 @@ impl Queue {
                 }
             }
         }
+    }
+
+    /// Releases the keys whose cooldown has ended, and adds those whose delay has elapsed.
+    fn fire_timers(&self, state: &mut WorkQueueState) {
+        let now = Instant::now();
+        while let Some(key) = state.pop_cooled_down(now) {
+            state.release(&key);
+        }
+        while let Some(key) = state.pop_due(now) {
+            self.push(state, key);
+        }
+    }
+
+    /// Takes the next ready key for a worker.
+    fn take_ready(&self, state: &mut WorkQueueState) -> Option<Key> {
+        let (key, waited) = state.pop()?;
+        self.metrics.depth.dec();
+        self.metrics.queue_duration.observe(waited.as_secs_f64());
+
+        // `Notify` stores only one permit, so each worker wakes the next while keys are ready.
+        if state.ready.can_pop() {
+            self.wake.notify_one();
+        }
+        Some(key)
     }
 
     /// Marks a key as processed.
@@ -203,7 +236,10 @@ impl Queue {
     /// Marks a key as processed, and withholds it from the workers for `cooldown`.
     pub(crate) fn done_with_cooldown(&self, key: &Key, cooldown: Duration) {
         let mut state = self.state.lock();
-        if let Some(since) = state.processing.get_mut(key).and_then(Option::take) {
+        if let Some(phase) = state.processing.get_mut(key)
+            && let Processing::Running { since } = *phase
+        {
+            *phase = Processing::CoolingDown;
             state.ready.finish(key);
             self.metrics.work_duration.observe(since.elapsed().as_secs_f64());
         }
@@ -248,7 +284,7 @@ impl Queue {
 
     /// Returns the elapsed processing time of each in-flight key.
     pub(crate) fn in_flight_durations(&self) -> Vec<Duration> {
-        self.state.lock().processing.values().flatten().map(Instant::elapsed).collect()
+        self.state.lock().processing.values().filter_map(|phase| phase.running_for()).collect()
     }
 
     fn push(&self, state: &mut WorkQueueState, key: Key) {
@@ -283,8 +319,14 @@ impl WorkQueueState {
         let key = self.ready.pop()?;
         self.occupancy.release(&key);
         let waited = self.waiting.remove(&key).map(|since| since.elapsed()).unwrap_or_default();
-        self.processing.insert(key.clone(), Some(Instant::now()));
+        self.processing.insert(key.clone(), Processing::Running { since: Instant::now() });
         Some((key, waited))
+    }
+
+    /// Returns the earliest time at which a delay or a cooldown ends.
+    fn next_deadline(&self) -> Option<Instant> {
+        let earliest = [self.delayed.first(), self.cooling_down.first()];
+        earliest.into_iter().flatten().map(|(at, _)| *at).min()
     }
 
     /// Ends a key's processing, and makes the key ready if it was added again meanwhile.

@@ -130,7 +130,8 @@ async fn cache_of_another_controller_is_not_written_back() {
     let map: ConfigMap = from_value(json!({"metadata": {"name": "a"}})).unwrap();
     informers.get().apply(map.clone());
     assert!(informers.cached_json(&Target::of(&map)).is_some());
-    assert_eq!(informers.share(informers.client(), true).cached_json(&Target::of(&map)), None);
+    let full = informers.share(informers.client(), super::CachedFields::All);
+    assert_eq!(full.cached_json(&Target::of(&map)), None);
 }
 
 struct IdleController;

@@ -2,7 +2,7 @@
 
 mod der;
 
-use super::request::ParsedCsr;
+use super::request::{ParseCsrError, ParsedCsr, ValidationError};
 use crate::error::{Error, Result};
 use der::{certificate_pem, elements, pkcs1_to_pkcs8, sequence};
 use jiff::{SignedDuration, Timestamp};
@@ -102,16 +102,13 @@ impl Authority {
         Self { max_lifetime: SignedDuration::try_from(max_lifetime).unwrap_or(SignedDuration::MAX), ..self }
     }
 
-    /// Validates and signs a CSR. Returns the PEM certificate, or the message of the CSR's `Failed` condition.
-    pub(super) fn sign_csr(&self, csr: &Csr, now: Timestamp) -> Result<String, String> {
-        let request = ParsedCsr::parse(&csr.spec.request.0).ok_or("unable to parse the CSR")?;
+    /// Validates and signs a CSR, and returns the PEM certificate.
+    pub(super) fn sign_csr(&self, csr: &Csr, now: Timestamp) -> Result<String, SignCsrError> {
+        let request = ParsedCsr::parse(&csr.spec.request.0)?;
         let usages = csr.spec.usages.as_deref().unwrap_or_default();
         request.validate(&csr.spec.signer_name, usages)?;
         if now >= self.inner.not_after {
-            return Err(format!(
-                "refusing to sign a certificate that expired in the past: NotAfter={}",
-                self.inner.not_after
-            ));
+            return Err(SignCsrError::ExpiredAuthority { not_after: self.inner.not_after });
         }
 
         let not_before = now.checked_sub(BACKDATE).unwrap_or(now);
@@ -121,7 +118,7 @@ impl Authority {
 
         let mut params = certificate_params(&request, usages, not_before, not_after);
         params.serial_number = Some(serial_number(csr));
-        self.sign(&request, &params).ok_or_else(|| "unable to sign a certificate for this key".to_owned())
+        self.sign(&request, &params)
     }
 
     /// Returns how long from now the certificate for a CSR is valid.
@@ -137,21 +134,37 @@ impl Authority {
 
     /// Signs a certificate with the CSR's raw subject spliced in, because `rcgen` would keep only one of
     /// several organizations.
-    fn sign(&self, request: &ParsedCsr, params: &CertificateParams) -> Option<String> {
-        let key = SubjectPublicKeyInfo::from_der(&request.public_key).ok()?;
-        let certificate = params.signed_by(&key, &self.inner.issuer).ok()?;
-        let outer = elements(certificate.der())?;
-        let [body, algorithm, _] = outer[..] else { return None };
+    fn sign(&self, request: &ParsedCsr, params: &CertificateParams) -> Result<String, SignCsrError> {
+        let key = SubjectPublicKeyInfo::from_der(&request.public_key)?;
+        let certificate = params.signed_by(&key, &self.inner.issuer)?;
+        let outer = elements(certificate.der()).ok_or(SignCsrError::UnexpectedDer)?;
+        let [body, algorithm, _] = outer[..] else { return Err(SignCsrError::UnexpectedDer) };
 
-        let mut fields = elements(body)?;
-        *fields.get_mut(ISSUER_FIELD)? = &self.inner.subject;
-        *fields.get_mut(SUBJECT_FIELD)? = &request.subject;
+        let mut fields = elements(body).ok_or(SignCsrError::UnexpectedDer)?;
+        *fields.get_mut(ISSUER_FIELD).ok_or(SignCsrError::UnexpectedDer)? = &self.inner.subject;
+        *fields.get_mut(SUBJECT_FIELD).ok_or(SignCsrError::UnexpectedDer)? = &request.subject;
 
         // The body has changed, so the signature from `rcgen` is replaced.
         let body = sequence(&fields);
-        let signature = self.inner.issuer.key().sign(&body).ok()?;
-        Some(certificate_pem(&body, algorithm, &signature))
+        let signature = self.inner.issuer.key().sign(&body)?;
+        Ok(certificate_pem(&body, algorithm, &signature))
     }
+}
+
+/// A CSR cannot be signed. The text is the message of its `Failed` condition.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SignCsrError {
+    #[error("unable to parse the CSR")]
+    Parse(#[from] ParseCsrError),
+    #[error(transparent)]
+    Invalid(#[from] ValidationError),
+    #[error("refusing to sign a certificate that expired in the past: NotAfter={not_after}")]
+    ExpiredAuthority { not_after: Timestamp },
+    #[error("unable to sign a certificate for this key")]
+    Signing(#[from] rcgen::Error),
+    /// The certificate from `rcgen` lacks the fields that the names are spliced into.
+    #[error("unable to sign a certificate for this key")]
+    UnexpectedDer,
 }
 
 /// Derives the serial number from the CSR's UID, which is unique because each CSR is signed only once.

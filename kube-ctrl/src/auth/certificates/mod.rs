@@ -156,7 +156,13 @@ impl Reconcile for CsrApprover {
         }
 
         // Anything but a valid request for a kubelet's client certificate is left to other approvers.
-        let Some(parsed) = ParsedCsr::parse(&request.spec.request.0) else { return Ok(None) };
+        let parsed = match ParsedCsr::parse(&request.spec.request.0) {
+            Ok(parsed) => parsed,
+            Err(error) => {
+                tracing::debug!(csr = ?request.metadata.name, %error, "not approving an unparsable CSR");
+                return Ok(None);
+            }
+        };
         let usages = request.spec.usages.as_deref().unwrap_or_default();
         if request.spec.signer_name != KUBELET_CLIENT || parsed.validate(KUBELET_CLIENT, usages).is_err() {
             return Ok(None);
@@ -219,7 +225,9 @@ impl Reconcile for CsrSigner {
         let now = self.clock.now();
         let status = match authority.sign_csr(&request, now) {
             Ok(pem) => json!({"certificate": ByteString(pem.into_bytes())}),
-            Err(reason) => status_with_condition(&request, "Failed", "SignerValidationFailure", &reason, now),
+            Err(error) => {
+                status_with_condition(&request, "Failed", "SignerValidationFailure", &error.to_string(), now)
+            }
         };
         Ok(Some(CsrStatusUpdate { request, status }))
     }

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::cri_attributes::ParsedCriAttribute;
+use x509_parser::error::{PEMError, X509Error};
 use x509_parser::extensions::{GeneralName, ParsedExtension, X509Extension};
+use x509_parser::nom;
 use x509_parser::prelude::FromDer;
 use x509_parser::x509::AttributeTypeAndValue;
 
@@ -12,6 +14,11 @@ pub(super) const KUBELET_CLIENT: &str = "kubernetes.io/kube-apiserver-client-kub
 pub(super) const KUBELET_SERVING: &str = "kubernetes.io/kubelet-serving";
 pub(super) const API_SERVER_CLIENT: &str = "kubernetes.io/kube-apiserver-client";
 pub(super) const LEGACY_UNKNOWN: &str = "kubernetes.io/legacy-unknown";
+
+const CLIENT_AUTH: &str = "client auth";
+const SERVER_AUTH: &str = "server auth";
+const DIGITAL_SIGNATURE: &str = "digital signature";
+const KEY_ENCIPHERMENT: &str = "key encipherment";
 
 /// A parsed PKCS#10 certificate request with a verified signature.
 #[derive(Debug, Default)]
@@ -26,25 +33,91 @@ pub(super) struct ParsedCsr {
     pub(super) san_extension: Option<Vec<u8>>,
 }
 
+/// A certificate request is malformed, is not signed by its own key, or has an ambiguous subject.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ParseCsrError {
+    #[error("invalid PEM")]
+    Pem(#[source] nom::Err<PEMError>),
+    #[error("the PEM block is not a CERTIFICATE REQUEST")]
+    WrongLabel,
+    #[error("invalid PKCS#10 request")]
+    Der(#[source] nom::Err<X509Error>),
+    #[error("the signature does not match the request's key")]
+    Signature(#[source] X509Error),
+    #[error("a name in the subject has an unsupported string encoding")]
+    NameEncoding(#[source] X509Error),
+    #[error("the subject has several common names")]
+    SeveralCommonNames,
+}
+
+/// A request breaks a rule of its signer. The texts are upstream's validation messages.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ValidationError {
+    #[error("subject organization is not system:nodes")]
+    Organization,
+    #[error("subject common name does not begin with system:node:")]
+    CommonName,
+    #[error("DNS or IP subjectAltName is required")]
+    MissingSan,
+    #[error("{} subjectAltNames are not allowed", .0.name())]
+    ForbiddenSan(SanType),
+    #[error("usages did not match [{}]", .expected.join(" "))]
+    KubeletUsages { expected: Vec<&'static str> },
+    #[error("invalid usage for client certificate: {usage}")]
+    InvalidClientUsage { usage: String },
+    #[error("missing required usage for client certificate: client auth")]
+    MissingClientAuth,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum SanType {
+pub(super) enum SanType {
     Dns,
     Email,
     Ip,
     Uri,
 }
 
-impl ParsedCsr {
-    /// Parses a PEM certificate request. Returns `None` if it is malformed, if its signature does not
-    /// match its key, or if its subject is ambiguous: several common names, or names in an unsupported string
-    /// encoding.
-    pub(super) fn parse(pem: &[u8]) -> Option<Self> {
-        let (_, pem) = x509_parser::pem::parse_x509_pem(pem).ok()?;
-        if pem.label != "CERTIFICATE REQUEST" {
-            return None;
+impl SanType {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Dns => "DNS",
+            Self::Email => "Email",
+            Self::Ip => "IP",
+            Self::Uri => "URI",
         }
-        let (_, request) = X509CertificationRequest::from_der(&pem.contents).ok()?;
-        request.verify_signature().ok()?;
+    }
+}
+
+/// The side of a TLS connection on which a kubelet presents a certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum KubeletRole {
+    Client,
+    Server,
+}
+
+impl KubeletRole {
+    fn required_usage(self) -> &'static str {
+        match self {
+            Self::Client => CLIENT_AUTH,
+            Self::Server => SERVER_AUTH,
+        }
+    }
+
+    /// Whether the certificate may have a SAN of this type. Only a serving certificate names hosts.
+    fn allows(self, san_type: SanType) -> bool {
+        self == Self::Server && matches!(san_type, SanType::Dns | SanType::Ip)
+    }
+}
+
+impl ParsedCsr {
+    /// Parses a PEM certificate request, and verifies its signature.
+    pub(super) fn parse(pem: &[u8]) -> Result<Self, ParseCsrError> {
+        let (_, pem) = x509_parser::pem::parse_x509_pem(pem).map_err(ParseCsrError::Pem)?;
+        if pem.label != "CERTIFICATE REQUEST" {
+            return Err(ParseCsrError::WrongLabel);
+        }
+        let (_, request) = X509CertificationRequest::from_der(&pem.contents).map_err(ParseCsrError::Der)?;
+        request.verify_signature().map_err(ParseCsrError::Signature)?;
         let info = &request.certification_request_info;
 
         let extensions = info.iter_attributes().filter_map(|attribute| match attribute.parsed_attribute() {
@@ -54,10 +127,10 @@ impl ParsedCsr {
         let san_extension = extensions.flatten().find(|extension| san_types(extension).is_some());
         let common_names = decode_names(info.subject.iter_common_name())?;
         if common_names.len() > 1 {
-            return None;
+            return Err(ParseCsrError::SeveralCommonNames);
         }
 
-        Some(Self {
+        Ok(Self {
             common_name: common_names.into_iter().next().unwrap_or_default(),
             organizations: decode_names(info.subject.iter_organization())?,
             san_types: san_extension.and_then(san_types).unwrap_or_default(),
@@ -67,77 +140,66 @@ impl ParsedCsr {
         })
     }
 
-    /// Validates the request and its usages against a signer's rules. The error is upstream's validation message.
-    pub(super) fn validate(&self, signer: &str, usages: &[String]) -> Result<(), String> {
+    /// Validates the request and its usages against a signer's rules.
+    pub(super) fn validate(&self, signer: &str, usages: &[String]) -> Result<(), ValidationError> {
         match signer {
-            KUBELET_CLIENT => self.validate_kubelet(usages, "client auth"),
-            KUBELET_SERVING => self.validate_kubelet(usages, "server auth"),
+            KUBELET_CLIENT => self.validate_kubelet(usages, KubeletRole::Client),
+            KUBELET_SERVING => self.validate_kubelet(usages, KubeletRole::Server),
             API_SERVER_CLIENT => validate_client_usages(usages),
             _ => Ok(()),
         }
     }
 
-    fn validate_kubelet(&self, usages: &[String], purpose: &'static str) -> Result<(), String> {
+    fn validate_kubelet(&self, usages: &[String], role: KubeletRole) -> Result<(), ValidationError> {
         if self.organizations != ["system:nodes"] {
-            return Err("subject organization is not system:nodes".to_owned());
+            return Err(ValidationError::Organization);
         }
 
-        // Only a serving certificate names hosts.
-        let is_serving = purpose == "server auth";
-        let has_dns = self.san_types.contains(&SanType::Dns);
-        let has_ip = self.san_types.contains(&SanType::Ip);
-        if is_serving && !has_dns && !has_ip {
-            return Err("DNS or IP subjectAltName is required".to_owned());
+        let names_host = self.san_types.contains(&SanType::Dns) || self.san_types.contains(&SanType::Ip);
+        if role == KubeletRole::Server && !names_host {
+            return Err(ValidationError::MissingSan);
         }
-        if !is_serving && has_dns {
-            return Err("DNS subjectAltNames are not allowed".to_owned());
-        }
-        if self.san_types.contains(&SanType::Email) {
-            return Err("Email subjectAltNames are not allowed".to_owned());
-        }
-        if !is_serving && has_ip {
-            return Err("IP subjectAltNames are not allowed".to_owned());
-        }
-        if self.san_types.contains(&SanType::Uri) {
-            return Err("URI subjectAltNames are not allowed".to_owned());
+        if let Some(forbidden) = self.san_types.iter().find(|san_type| !role.allows(**san_type)) {
+            return Err(ValidationError::ForbiddenSan(*forbidden));
         }
 
         if !self.common_name.starts_with("system:node:") {
-            return Err("subject common name does not begin with system:node:".to_owned());
+            return Err(ValidationError::CommonName);
         }
-        validate_kubelet_usages(usages, purpose)
+        validate_kubelet_usages(usages, role)
     }
 }
 
-/// Returns the values of a subject's attributes, or `None` if one has an unsupported string encoding.
+/// Returns the values of a subject's attributes.
 fn decode_names<'a, 'der: 'a>(
     names: impl Iterator<Item = &'a AttributeTypeAndValue<'der>>,
-) -> Option<Vec<String>> {
-    names.map(|name| name.as_str().ok().map(str::to_owned)).collect()
+) -> Result<Vec<String>, ParseCsrError> {
+    names.map(|name| name.as_str().map(str::to_owned).map_err(ParseCsrError::NameEncoding)).collect()
 }
 
-fn validate_kubelet_usages(usages: &[String], purpose: &str) -> Result<(), String> {
-    let expected = BTreeSet::from(["digital signature", "key encipherment", purpose]);
+fn validate_kubelet_usages(usages: &[String], role: KubeletRole) -> Result<(), ValidationError> {
+    let expected = [DIGITAL_SIGNATURE, KEY_ENCIPHERMENT, role.required_usage()];
 
     // The `key encipherment` usage is optional, since only RSA keys support it.
     let mut requested: BTreeSet<&str> = usages.iter().map(String::as_str).collect();
-    requested.insert("key encipherment");
+    requested.insert(KEY_ENCIPHERMENT);
 
-    if requested != expected {
-        let expected: Vec<&str> = expected.into_iter().collect();
-        return Err(format!("usages did not match [{}]", expected.join(" ")));
+    if requested != BTreeSet::from(expected) {
+        let mut expected = expected.to_vec();
+        expected.sort_unstable();
+        return Err(ValidationError::KubeletUsages { expected });
     }
     Ok(())
 }
 
-fn validate_client_usages(usages: &[String]) -> Result<(), String> {
+fn validate_client_usages(usages: &[String]) -> Result<(), ValidationError> {
     for usage in usages {
-        if !matches!(usage.as_str(), "digital signature" | "key encipherment" | "client auth") {
-            return Err(format!("invalid usage for client certificate: {usage}"));
+        if !matches!(usage.as_str(), DIGITAL_SIGNATURE | KEY_ENCIPHERMENT | CLIENT_AUTH) {
+            return Err(ValidationError::InvalidClientUsage { usage: usage.clone() });
         }
     }
-    if !usages.iter().any(|usage| usage == "client auth") {
-        return Err("missing required usage for client certificate: client auth".to_owned());
+    if !usages.iter().any(|usage| usage == CLIENT_AUTH) {
+        return Err(ValidationError::MissingClientAuth);
     }
     Ok(())
 }

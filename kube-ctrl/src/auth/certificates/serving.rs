@@ -184,11 +184,11 @@ fn manual_approval_reason(
     reserved: &ManualApprovalSans,
 ) -> Option<String> {
     let usages = request.spec.usages.as_deref().unwrap_or_default();
-    let Some(requested) = ParsedCsr::parse(&request.spec.request.0) else {
+    let Ok(requested) = ParsedCsr::parse(&request.spec.request.0) else {
         return Some("the CSR cannot be parsed".into());
     };
-    if let Err(reason) = requested.validate(KUBELET_SERVING, usages) {
-        return Some(reason);
+    if let Err(error) = requested.validate(KUBELET_SERVING, usages) {
+        return Some(error.to_string());
     }
     if request.spec.username.as_deref() != Some(&requested.common_name) {
         return Some(format!("common name {:?} is not the requester", requested.common_name));

@@ -44,7 +44,7 @@ const SERVER_USAGES: [&str; 3] = ["digital signature", "key encipherment", "serv
 fn builtin_signers_validate_subject_sans_and_usages() {
     let (authority, _) = authority();
     let check = |csr: &Csr, expected: Option<&str>| {
-        let found = authority.sign_csr(csr, now()).err();
+        let found = authority.sign_csr(csr, now()).err().map(|error| error.to_string());
         assert_eq!(found.as_deref(), expected, "{:?}", csr.spec.signer_name);
     };
     let node = |dns: &[&str], signer: &str, usages: &[&str]| {
@@ -92,7 +92,7 @@ fn csr_with_ambiguous_subject_is_rejected() {
             .unwrap()
             .pem()
             .unwrap();
-        ParsedCsr::parse(pem.as_bytes()).is_some()
+        ParsedCsr::parse(pem.as_bytes()).is_ok()
     };
     let text = |text: &str| rcgen::DnValue::Utf8String(text.to_owned());
     assert!(is_parsed(DnType::LocalityName, text("here")));

@@ -61,7 +61,7 @@ impl AttachDetachController {
     fn pod_volume_drivers(&self, pod: &Pod) -> impl Iterator<Item = String> {
         let inline = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
         let inline = inline.filter_map(|volume| Some(volume.csi.as_ref()?.driver.clone()));
-        let claimed = storage::claims_of(pod).filter_map(|(claim, _)| self.bound_volume(&claim));
+        let claimed = storage::claims_of(pod).filter_map(|claim| self.bound_volume(&claim.key));
         inline.chain(claimed.filter_map(|volume| csi_driver(&volume)))
     }
 }

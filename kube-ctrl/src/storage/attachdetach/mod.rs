@@ -175,7 +175,7 @@ impl AttachDetachController {
                 continue;
             }
 
-            for volume in storage::claims_of(&pod).filter_map(|(claim, _)| self.attachable_volume(&claim)) {
+            for volume in storage::claims_of(&pod).filter_map(|claim| self.attachable_volume(&claim.key)) {
                 let Some(attachment) = plan::attachment_name(&volume, name) else { continue };
                 let multi_attach_conflict = self.find_multi_attach_conflict(&volume, name);
                 let entry = desired.entry(attachment).or_insert(DesiredAttachment {

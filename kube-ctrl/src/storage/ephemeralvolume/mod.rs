@@ -109,7 +109,7 @@ impl Reconcile for EphemeralVolumeController {
 }
 
 fn has_ephemeral_volume(pod: &Pod) -> bool {
-    storage::claims_of(pod).any(|(_, is_ephemeral)| is_ephemeral)
+    storage::claims_of(pod).any(|claim| claim.is_ephemeral)
 }
 
 fn claim_name(pod: &Pod, volume: &Volume) -> String {

@@ -242,7 +242,7 @@ impl Reconcile for ClaimBinder {
         wiring.watch_with_delay::<Pod>(|change| {
             let claims = match change.latest() {
                 Some(pod) if pods::node_name(pod).is_empty() => {
-                    storage::claims_of(pod).map(|(claim, _)| claim).collect()
+                    storage::claims_of(pod).map(|claim| claim.key).collect()
                 }
                 _ => Vec::new(),
             };

@@ -125,8 +125,8 @@ fn claims_of(pod: &Pod) -> Vec<Key> {
     }
 
     let is_shut_down = is_shut_down(pod);
-    let used = storage::claims_of(pod).filter(|(_, is_ephemeral)| !(*is_ephemeral && is_shut_down));
-    used.map(|(claim, _)| claim).collect()
+    let used = storage::claims_of(pod).filter(|claim| !(claim.is_ephemeral && is_shut_down));
+    used.map(|claim| claim.key).collect()
 }
 
 fn is_terminating<K: TypedResource>(object: &K) -> bool {

@@ -43,7 +43,7 @@ impl Reconcile for PvcUnusedConditionController {
             if old_claims == new_claims {
                 return Vec::new();
             }
-            change.versions().flat_map(|pod| storage::claims_of(pod)).map(|(claim, _)| claim).collect()
+            change.versions().flat_map(|pod| storage::claims_of(pod)).map(|claim| claim.key).collect()
         });
     }
 

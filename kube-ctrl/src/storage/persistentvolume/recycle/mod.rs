@@ -85,11 +85,15 @@ impl Reconcile for Recycler {
         let namespaces = self.templates.namespaces();
         wiring.watch::<Pod>(move |change| {
             let Some(pod) = change.latest() else { return Vec::new() };
-            let pod = Key::of(pod.as_ref());
-            match pod.name.strip_prefix(RECYCLER_POD_PREFIX) {
-                Some(volume) if namespaces.contains(&pod.namespace) => vec![Key::cluster(volume)],
-                _ => Vec::new(),
+
+            // This runs for every pod event, so nothing is allocated for a pod that is not a recycler.
+            let name = pod.metadata.name.as_deref().unwrap_or_default();
+            let Some(volume) = name.strip_prefix(RECYCLER_POD_PREFIX) else { return Vec::new() };
+            let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+            if !namespaces.iter().any(|candidate| candidate == namespace) {
+                return Vec::new();
             }
+            vec![Key::cluster(volume)]
         });
     }
 
