@@ -16,8 +16,11 @@ use serde_json::Value;
 
 use crate::system::home::FileOwner;
 
+const SERVER_NAME_FIELD: &str = "tls-server-name";
 /// Linux follows as many symlinks in one path.
 const MAX_SYMLINKS: usize = 40;
+/// Writing a kubeconfig takes milliseconds, so a lock of this age was abandoned.
+const STALE_LOCK_AGE: Duration = Duration::from_secs(60);
 const LOCK_RETRIES: usize = 40;
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -55,33 +58,46 @@ pub fn change_server_name(
     ca_pem: &str,
     change: impl Fn(Option<&str>) -> Option<String>,
 ) -> Result<(), Failure> {
-    const FIELD: &str = "tls-server-name";
-    edit(path, |existing| {
-        let before: Value = kube_api_values::yaml::from_str(existing)?;
-        let mut config = before.clone();
-        let Some(entries) = config.get_mut("clusters").and_then(Value::as_array_mut) else { return Ok(None) };
+    edit(path, |existing| with_server_name(existing, ca_pem, &change))
+}
 
-        for cluster in entries.iter_mut().filter_map(|entry| entry.get_mut("cluster")?.as_object_mut()) {
-            if cluster.get("certificate-authority-data").is_some_and(|ca| *ca == STANDARD.encode(ca_pem)) {
-                match change(cluster.get(FIELD).and_then(Value::as_str)) {
-                    Some(name) => cluster.insert(FIELD.into(), name.into()),
-                    None => cluster.remove(FIELD),
-                };
-            }
+/// Returns a kubeconfig's text with the changed `tls-server-name`, or `None` if no value changes.
+fn with_server_name(
+    text: &str,
+    ca_pem: &str,
+    change: &impl Fn(Option<&str>) -> Option<String>,
+) -> Result<Option<String>, Failure> {
+    // The document stays untyped, so that the user's other entries are written back with all their fields.
+    let before: Value = kube_api_values::yaml::from_str(text)?;
+    let mut config = before.clone();
+    let Some(entries) = config.get_mut("clusters").and_then(Value::as_array_mut) else { return Ok(None) };
+
+    let ca_data = Value::String(STANDARD.encode(ca_pem));
+    for entry in entries {
+        let Some(cluster) = entry.get_mut("cluster").and_then(Value::as_object_mut) else { continue };
+        if cluster.get("certificate-authority-data") != Some(&ca_data) {
+            continue;
         }
 
-        if config == before {
-            return Ok(None);
-        }
-        Ok(Some(kubeconfig_yaml(&config)?))
-    })
+        match change(cluster.get(SERVER_NAME_FIELD).and_then(Value::as_str)) {
+            Some(name) => cluster.insert(SERVER_NAME_FIELD.into(), name.into()),
+            None => cluster.remove(SERVER_NAME_FIELD),
+        };
+    }
+
+    if config == before {
+        return Ok(None);
+    }
+    Ok(Some(kubeconfig_yaml(&config)?))
 }
 
 /// Returns a notice for the user if kubectl is not on `PATH`.
 pub fn missing_kubectl_notice() -> Option<&'static str> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let is_missing = !std::env::split_paths(&path).any(|dir| dir.join("kubectl").is_file());
-    is_missing.then_some("kubectl is not on PATH; to install it, see https://kubernetes.io/docs/tasks/tools/")
+    if std::env::split_paths(&path).any(|dir| dir.join("kubectl").is_file()) {
+        return None;
+    }
+    Some("kubectl is not on PATH; to install it, see https://kubernetes.io/docs/tasks/tools/")
 }
 
 /// Returns the indented lines that tell the user how to point kubectl to a kubeconfig.
@@ -99,27 +115,30 @@ pub fn read(path: &Path) -> Result<String, Failure> {
 
     match kube_shared_base::text::read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
-        text => text.map_err(|error| format!("{}: {error}", path.display()).into()),
+        text => text.map_err(|error| file_error(path, &error)),
     }
 }
 
 /// Replaces a kubeconfig's text as [`add`] does, unless `change` returns `None`.
 pub fn edit(path: &Path, change: impl Fn(&str) -> Result<Option<String>, Failure>) -> Result<(), Failure> {
-    let failed = |error: &dyn std::fmt::Display| Failure::from(format!("{}: {error}", path.display()));
-    let path = link_target(path);
+    let target = link_target(path);
 
     // An edit without effect must succeed on a full disk, where even the lock file cannot be created.
-    if matches!(changed_text(&path, &change), Ok(None)) {
+    if matches!(changed_text(&target, &change), Ok(None)) {
         return Ok(());
     }
 
-    let owner = FileOwner::for_new_file(&path);
-    create_parents(&path, owner).map_err(|error| failed(&error))?;
+    let owner = FileOwner::for_new_file(&target);
+    create_parents(&target, owner).map_err(|error| file_error(path, &error))?;
 
     // Another writer may have changed the file before the lock was taken, so it is read again.
-    let _lock = KubeconfigLock::acquire(&path)?;
-    let Some(text) = changed_text(&path, &change)? else { return Ok(()) };
-    replace_as(&path, &text, owner).map_err(|error| failed(&error))
+    let _lock = KubeconfigLock::acquire(&target)?;
+    let Some(text) = changed_text(&target, &change)? else { return Ok(()) };
+    replace_as(&target, &text, owner).map_err(|error| file_error(path, &error))
+}
+
+fn file_error(path: &Path, error: &std::io::Error) -> Failure {
+    format!("{}: {error}", path.display()).into()
 }
 
 /// Returns the file's text after `change`, or `None` if it stays the same.
@@ -135,14 +154,20 @@ fn changed_text(
 
 /// Returns whether two YAML documents differ at most in their formatting.
 fn has_same_values(left: &str, right: &str) -> bool {
-    let parse = |text: &str| kube_api_values::yaml::from_str::<Value>(text).ok();
-    parse(left).is_some_and(|left| Some(left) == parse(right))
+    let Ok(left) = kube_api_values::yaml::from_str::<Value>(left) else { return false };
+    let Ok(right) = kube_api_values::yaml::from_str::<Value>(right) else { return false };
+    left == right
 }
 
 /// Follows symlinks, even to a missing file, so that the target is replaced instead of the link.
 fn link_target(path: &Path) -> PathBuf {
-    let follow = |link: &PathBuf| Some(link.parent()?.join(link.read_link().ok()?));
-    std::iter::successors(Some(path.to_owned()), follow).take(MAX_SYMLINKS).last().unwrap_or_default()
+    let mut path = path.to_owned();
+    for _ in 1..MAX_SYMLINKS {
+        let Some(dir) = path.parent() else { break };
+        let Ok(target) = path.read_link() else { break };
+        path = dir.join(target);
+    }
+    path
 }
 
 fn create_parents(path: &Path, owner: Option<FileOwner>) -> std::io::Result<()> {
@@ -216,10 +241,9 @@ fn create_when_absent(lock: &Path) -> std::io::Result<File> {
     File::create_new(lock)
 }
 
-/// Whether a lock file is stale. Writing a kubeconfig takes milliseconds, so a minute-old lock was abandoned.
 fn is_stale(modified: SystemTime) -> bool {
     let now = SystemTime::from(jiff::Timestamp::now());
-    now.duration_since(modified).is_ok_and(|age| age > Duration::from_secs(60))
+    now.duration_since(modified).is_ok_and(|age| age > STALE_LOCK_AGE)
 }
 
 impl Drop for KubeconfigLock {

@@ -33,20 +33,23 @@ pub(crate) fn assert_matches_stock<F: Parser>(
     };
 
     stock_flags::command::<F>(ignored).debug_assert();
-    for (flag, _) in rows.iter().filter(|(flag, _)| !flag.is_empty()) {
+    for flag in rows.iter().filter_map(StockDefault::flag) {
         let is_accepted = command.get_arguments().any(|arg| arg.get_long() == Some(flag));
-        assert!(is_accepted && stock.contains_key(*flag), "the table has the unknown flag --{flag}");
+        assert!(is_accepted && stock.contains_key(flag), "the table has the unknown flag --{flag}");
     }
 
     let mut unexplained = Vec::new();
     for arg in command.get_arguments() {
-        let Some((flag, theirs)) = arg.get_long().and_then(|flag| stock.get_key_value(flag)) else {
-            continue;
-        };
-        let entry = if theirs.is_empty() { flag.clone() } else { format!("{flag}={theirs}") };
-        let is_explained = match rows.iter().find(|(name, _)| name == flag) {
-            Some((_, StockDefault::Flag(ours) | StockDefault::Field(_, ours))) => is_equal(ours, theirs),
-            Some(_) => true,
+        let Some(flag) = arg.get_long() else { continue };
+        let Some(theirs) = stock.get(flag) else { continue };
+
+        let entry = if theirs.is_empty() { flag.to_owned() } else { format!("{flag}={theirs}") };
+        let is_explained = match rows.iter().find(|row| row.flag() == Some(flag)) {
+            Some(StockDefault::Flag { value, .. } | StockDefault::Field { value, .. }) => {
+                is_equal(value, theirs)
+            }
+            Some(StockDefault::Unset { .. }) => theirs.is_empty(),
+            Some(StockDefault::Computed { .. } | StockDefault::Differs { .. }) => true,
             None if declared_default(arg).is_some_and(|ours| is_equal(&ours, theirs)) => true,
             None => !theirs.is_empty() && changes_nothing(&format!("--{entry}")),
         };
@@ -94,12 +97,16 @@ fn stock_defaults(program: &str) -> Option<BTreeMap<String, String>> {
     let flag_start = Regex::new(r"(?m)^ {2,6}(-\w, )?--").unwrap();
     let default = Regex::new(r#"(?m)\(default ["\[]?(\S*?)["\]]?\)( \(DEPRECATED|$)"#).unwrap();
 
-    let parse_flag = |text: &str| {
-        let (name, rest) = text.split_once(' ').unwrap();
-        // Only a boolean has no type after its name.
-        let zero = if rest.starts_with(' ') { "false" } else { "" };
-        let value = default.captures(rest).map_or_else(|| zero.to_owned(), |found| found[1].to_owned());
-        (name.to_owned(), value)
-    };
-    Some(flag_start.split(&help).skip(1).map(parse_flag).collect())
+    let mut defaults = BTreeMap::new();
+    for flag_help in flag_start.split(&help).skip(1) {
+        let (name, rest) = flag_help.split_once(' ').unwrap();
+        let value = match default.captures(rest) {
+            Some(found) => found[1].to_owned(),
+            // Only a boolean has no type after its name.
+            None if rest.starts_with(' ') => "false".to_owned(),
+            None => String::new(),
+        };
+        defaults.insert(name.to_owned(), value);
+    }
+    Some(defaults)
 }

@@ -36,12 +36,12 @@ impl StockDefaults {
             return;
         }
 
-        for (_, default) in table::rows(program) {
-            let StockDefault::Field(path, text) = default else { continue };
+        for row in table::rows(program) {
+            let StockDefault::Field { path, value, .. } = row else { continue };
             let Some(field) = field_mut(document, path) else { continue };
             if field.is_null() || *field == "" {
                 // Numbers and booleans in the table are valid JSON. Any other value is a string.
-                *field = text.parse().unwrap_or_else(|_| json!(text));
+                *field = value.parse().unwrap_or_else(|_| json!(value));
             }
         }
     }
@@ -70,27 +70,37 @@ pub(crate) fn augment(command: Command) -> Command {
     command.after_help(help(rows)).mut_args(|arg| with_default(arg, rows))
 }
 
-fn with_default(arg: Arg, rows: &[table::Row]) -> Arg {
-    match rows.iter().find(|(flag, _)| arg.get_long() == Some(flag)) {
-        Some((_, StockDefault::Flag(""))) => arg.default_value_if(ID, "true", Resettable::<OsStr>::Reset),
-        Some((_, StockDefault::Flag(value))) => arg.default_value_if(ID, "true", *value),
+fn with_default(arg: Arg, rows: &[StockDefault]) -> Arg {
+    let Some(flag) = arg.get_long() else { return arg };
+    let row = rows.iter().find(|row| row.flag() == Some(flag));
+
+    match row {
+        Some(StockDefault::Unset { .. }) => arg.default_value_if(ID, "true", Resettable::<OsStr>::Reset),
+        Some(StockDefault::Flag { value, .. }) => arg.default_value_if(ID, "true", *value),
         _ => arg,
     }
 }
 
-fn help(rows: &[table::Row]) -> String {
+fn help(rows: &[StockDefault]) -> String {
     let mut changed = "Defaults with --stock-defaults:".to_owned();
     let mut kept = "Defaults that still differ from upstream's:".to_owned();
-    for (flag, default) in rows {
-        match default {
-            StockDefault::Flag("") => changed += &format!("\n  --{flag}: none"),
-            StockDefault::Flag(text) | StockDefault::Computed(text) => {
-                changed += &format!("\n  --{flag}: {text}")
-            }
-            StockDefault::Field(path, text) if flag.is_empty() => changed += &format!("\n  {path}: {text}"),
-            StockDefault::Field(path, text) => changed += &format!("\n  --{flag}, {path}: {text}"),
-            StockDefault::Differs(reason) => kept += &format!("\n  --{flag}: {reason}"),
-        }
+
+    for row in rows {
+        let section = if matches!(row, StockDefault::Differs { .. }) { &mut kept } else { &mut changed };
+        section.push_str("\n  ");
+        section.push_str(&help_line(row));
     }
     format!("{changed}\n\n{kept}")
+}
+
+fn help_line(row: &StockDefault) -> String {
+    match row {
+        StockDefault::Flag { flag, value } => format!("--{flag}: {value}"),
+        StockDefault::Unset { flag } => format!("--{flag}: none"),
+        StockDefault::Field { flag: Some(flag), path, value } => format!("--{flag}, {path}: {value}"),
+        StockDefault::Field { flag: None, path, value } => format!("{path}: {value}"),
+        StockDefault::Computed { flag, help } | StockDefault::Differs { flag, help } => {
+            format!("--{flag}: {help}")
+        }
+    }
 }

@@ -1,23 +1,33 @@
 //! The flags whose absence means something else here than upstream.
 
-use StockDefault::{Computed, Differs, Field, Flag};
+use StockDefault::{Computed, Differs, Field, Flag, Unset};
 
-/// The effect of `--stock-defaults` on an absent flag.
+/// The effect of `--stock-defaults` on an absent flag or config field.
 pub(super) enum StockDefault {
-    /// The flag gets this value, or none if it is empty.
-    Flag(&'static str),
-    /// The config field at this path gets this value, unless the flag or the config file sets it.
-    Field(&'static str, &'static str),
-    /// The binary computes the default as described.
-    Computed(&'static str),
-    /// The difference stays, as described.
-    Differs(&'static str),
+    /// The flag gets this value.
+    Flag { flag: &'static str, value: &'static str },
+    /// The flag loses the default that it has here.
+    Unset { flag: &'static str },
+    /// The config field at the dotted `path` gets this value, unless its flag or the config file sets it.
+    Field { flag: Option<&'static str>, path: &'static str, value: &'static str },
+    /// The binary computes the default as `help` describes.
+    Computed { flag: &'static str, help: &'static str },
+    /// The default stays different from upstream's, as `help` describes.
+    Differs { flag: &'static str, help: &'static str },
 }
 
-/// A flag's name, which is empty for a config field without a flag, and its default.
-pub(super) type Row = (&'static str, StockDefault);
+impl StockDefault {
+    /// Returns the flag's long name, or `None` for a config field without a flag.
+    pub(super) fn flag(&self) -> Option<&'static str> {
+        match *self {
+            Flag { flag, .. } | Unset { flag } | Computed { flag, .. } | Differs { flag, .. } => Some(flag),
+            Field { flag, .. } => flag,
+        }
+    }
+}
 
-pub(super) fn rows(program: &str) -> &'static [Row] {
+/// Returns the defaults of a binary, in the order of its `--help`.
+pub(super) fn rows(program: &str) -> &'static [StockDefault] {
     match program {
         "kube-apiserver" => API_SERVER,
         "kube-controller-manager" => CONTROLLER_MANAGER,
@@ -28,97 +38,120 @@ pub(super) fn rows(program: &str) -> &'static [Row] {
     }
 }
 
-const API_SERVER: &[Row] = &[
-    ("advertise-address", Computed("--bind-address, unless that is unspecified or loopback")),
-    ("allow-privileged", Flag("false")),
-    ("bind-address", Computed("0.0.0.0, which includes IPv6 if --advertise-address is IPv6")),
-    ("cert-dir", Flag("/var/run/kubernetes")),
-    ("kubelet-certificate-authority", Computed("none, so kubelet certificates are not verified")),
-    ("kubelet-preferred-address-types", Flag("Hostname,InternalDNS,InternalIP,ExternalDNS,ExternalIP")),
-    ("requestheader-extra-headers-prefix", Flag("")),
-    ("requestheader-group-headers", Flag("")),
-    ("requestheader-uid-headers", Flag("")),
-    ("requestheader-username-headers", Flag("")),
-    ("service-cluster-ip-range", Flag("10.0.0.0/24")),
-    ("audit-log-maxage", AUDIT_RETENTION),
-    ("audit-log-maxbackup", AUDIT_RETENTION),
-    ("authorization-mode", Differs("Node,RBAC, never AlwaysAllow")),
-    ("client-ca-file", REQUIRED),
-    ("emulated-version", Differs("the cluster's, so that a new binary does not upgrade it")),
-    ("enable-admission-plugins", Differs("NodeRestriction is enabled too")),
-    ("etcd-servers", OPTIONAL),
-    ("kubelet-client-certificate", Differs("required for logs and exec, which are never sent anonymously")),
-    ("service-account-issuer", OPTIONAL),
-    ("service-account-key-file", Differs("the signing key, never the TLS key")),
-    ("service-account-signing-key-file", OPTIONAL),
+const API_SERVER: &[StockDefault] = &[
+    Computed { flag: "advertise-address", help: "--bind-address, unless that is unspecified or loopback" },
+    Flag { flag: "allow-privileged", value: "false" },
+    Computed { flag: "bind-address", help: "0.0.0.0, which includes IPv6 if --advertise-address is IPv6" },
+    Flag { flag: "cert-dir", value: "/var/run/kubernetes" },
+    Computed {
+        flag: "kubelet-certificate-authority",
+        help: "none, so kubelet certificates are not verified",
+    },
+    Flag {
+        flag: "kubelet-preferred-address-types",
+        value: "Hostname,InternalDNS,InternalIP,ExternalDNS,ExternalIP",
+    },
+    Unset { flag: "requestheader-extra-headers-prefix" },
+    Unset { flag: "requestheader-group-headers" },
+    Unset { flag: "requestheader-uid-headers" },
+    Unset { flag: "requestheader-username-headers" },
+    Flag { flag: "service-cluster-ip-range", value: "10.0.0.0/24" },
+    Differs { flag: "audit-log-maxage", help: AUDIT_RETENTION },
+    Differs { flag: "audit-log-maxbackup", help: AUDIT_RETENTION },
+    Differs { flag: "authorization-mode", help: "Node,RBAC, never AlwaysAllow" },
+    Differs { flag: "client-ca-file", help: REQUIRED },
+    Differs { flag: "emulated-version", help: "the cluster's, so that a new binary does not upgrade it" },
+    Differs { flag: "enable-admission-plugins", help: "NodeRestriction is enabled too" },
+    Differs { flag: "etcd-servers", help: OPTIONAL },
+    Differs {
+        flag: "kubelet-client-certificate",
+        help: "required for logs and exec, which are never sent anonymously",
+    },
+    Differs { flag: "service-account-issuer", help: OPTIONAL },
+    Differs { flag: "service-account-key-file", help: "the signing key, never the TLS key" },
+    Differs { flag: "service-account-signing-key-file", help: OPTIONAL },
     CIPHER_SUITES,
 ];
 
-const CONTROLLER_MANAGER: &[Row] = &[
-    ("allocate-node-cidrs", Flag("false")),
+const CONTROLLER_MANAGER: &[StockDefault] = &[
+    Flag { flag: "allocate-node-cidrs", value: "false" },
     DELEGATED_AUTHORIZATION,
-    ("bind-address", Flag("0.0.0.0")),
-    ("controllers", Computed("*, which leaves out bootstrapsigner and tokencleaner")),
-    ("root-ca-file", Computed("the kubeconfig's CA")),
-    ("secure-port", Flag("10257")),
-    ("use-service-account-credentials", Flag("false")),
+    Flag { flag: "bind-address", value: "0.0.0.0" },
+    Computed { flag: "controllers", help: "*, which leaves out bootstrapsigner and tokencleaner" },
+    Computed { flag: "root-ca-file", help: "the kubeconfig's CA" },
+    Flag { flag: "secure-port", value: "10257" },
+    Flag { flag: "use-service-account-credentials", value: "false" },
     DELEGATED_AUTHENTICATION,
-    ("cluster-cidr", Differs("optional; upstream requires it with --allocate-node-cidrs")),
+    Differs { flag: "cluster-cidr", help: "optional; upstream requires it with --allocate-node-cidrs" },
     CIPHER_SUITES,
 ];
 
-const SCHEDULER: &[Row] = &[
+const SCHEDULER: &[StockDefault] = &[
     DELEGATED_AUTHORIZATION,
-    ("bind-address", Flag("0.0.0.0")),
-    ("secure-port", Flag("10259")),
+    Flag { flag: "bind-address", value: "0.0.0.0" },
+    Flag { flag: "secure-port", value: "10259" },
     DELEGATED_AUTHENTICATION,
     CIPHER_SUITES,
 ];
 
-const KUBELET: &[Row] = &[
-    ("address", Computed("0.0.0.0, which includes IPv6 if a node IP is IPv6")),
-    ("cert-dir", Flag("/var/lib/kubelet/pki")),
-    (
-        "container-runtime-endpoint",
-        Field("containerRuntimeEndpoint", "unix:///run/containerd/containerd.sock"),
-    ),
-    ("fail-swap-on", Field("failSwapOn", "true")),
-    ("tls-cert-file", Computed("kubelet.crt in --cert-dir, or else a self-signed certificate")),
-    ("", Field("podLogsDir", "/var/log/pods")),
-    ("anonymous-auth", Differs("false: the kubelet API has no anonymous access")),
-    ("authentication-token-webhook", Differs("true, also without --config")),
-    ("authorization-mode", Differs("Webhook, never AlwaysAllow")),
-    ("client-ca-file", REQUIRED),
-    ("cluster-domain", Differs("cluster.local, since an empty domain is not supported")),
-    ("fail-cgroupv1", Differs("false, since cgroup v1 is supported")),
-    ("healthz-port", Differs("none: /healthz is served on --port")),
-    ("kubeconfig", Differs("required, since there is no standalone mode")),
-    ("node-ip", Differs("the source address of the default route, without a DNS lookup of the node's name")),
-    ("read-only-port", Differs("none, since it would be unauthenticated")),
+const KUBELET: &[StockDefault] = &[
+    Computed { flag: "address", help: "0.0.0.0, which includes IPv6 if a node IP is IPv6" },
+    Flag { flag: "cert-dir", value: "/var/lib/kubelet/pki" },
+    Field {
+        flag: Some("container-runtime-endpoint"),
+        path: "containerRuntimeEndpoint",
+        value: "unix:///run/containerd/containerd.sock",
+    },
+    Field { flag: Some("fail-swap-on"), path: "failSwapOn", value: "true" },
+    Computed { flag: "tls-cert-file", help: "kubelet.crt in --cert-dir, or else a self-signed certificate" },
+    Field { flag: None, path: "podLogsDir", value: "/var/log/pods" },
+    Differs { flag: "anonymous-auth", help: "false: the kubelet API has no anonymous access" },
+    Differs { flag: "authentication-token-webhook", help: "true, also without --config" },
+    Differs { flag: "authorization-mode", help: "Webhook, never AlwaysAllow" },
+    Differs { flag: "client-ca-file", help: REQUIRED },
+    Differs { flag: "cluster-domain", help: "cluster.local, since an empty domain is not supported" },
+    Differs { flag: "fail-cgroupv1", help: "false, since cgroup v1 is supported" },
+    Differs { flag: "healthz-port", help: "none: /healthz is served on --port" },
+    Differs { flag: "kubeconfig", help: "required, since there is no standalone mode" },
+    Differs {
+        flag: "node-ip",
+        help: "the source address of the default route, without a DNS lookup of the node's name",
+    },
+    Differs { flag: "read-only-port", help: "none, since it would be unauthenticated" },
     CIPHER_SUITES,
 ];
 
-const PROXY: &[Row] = &[
-    ("conntrack-max-per-core", Field("conntrack.maxPerCore", "32768")),
-    ("conntrack-min", Field("conntrack.min", "131072")),
-    ("conntrack-tcp-timeout-close-wait", Field("conntrack.tcpCloseWaitTimeout", "1h")),
-    ("conntrack-tcp-timeout-established", Field("conntrack.tcpEstablishedTimeout", "24h")),
-    ("iptables-min-sync-period", Field("iptables.minSyncPeriod", "1s")),
-    ("", Field("nftables.minSyncPeriod", "1s")),
-    ("nodeport-addresses", Computed("primary if the mode is set to nftables")),
-    (
-        "proxy-mode",
-        Differs("nftables, since there is no iptables backend; NodePorts are not served on loopback"),
-    ),
+const PROXY: &[StockDefault] = &[
+    Field { flag: Some("conntrack-max-per-core"), path: "conntrack.maxPerCore", value: "32768" },
+    Field { flag: Some("conntrack-min"), path: "conntrack.min", value: "131072" },
+    Field {
+        flag: Some("conntrack-tcp-timeout-close-wait"),
+        path: "conntrack.tcpCloseWaitTimeout",
+        value: "1h",
+    },
+    Field {
+        flag: Some("conntrack-tcp-timeout-established"),
+        path: "conntrack.tcpEstablishedTimeout",
+        value: "24h",
+    },
+    Field { flag: Some("iptables-min-sync-period"), path: "iptables.minSyncPeriod", value: "1s" },
+    Field { flag: None, path: "nftables.minSyncPeriod", value: "1s" },
+    Computed { flag: "nodeport-addresses", help: "primary if the mode is set to nftables" },
+    Differs {
+        flag: "proxy-mode",
+        help: "nftables, since there is no iptables backend; NodePorts are not served on loopback",
+    },
 ];
 
-const AUDIT_RETENTION: StockDefault = Differs("files that were rotated before Kubernetes 1.36 are kept");
-const OPTIONAL: StockDefault = Differs("optional; upstream requires it");
-const REQUIRED: StockDefault = Differs("required");
+const AUDIT_RETENTION: &str = "files that were rotated before Kubernetes 1.36 are kept";
+const OPTIONAL: &str = "optional; upstream requires it";
+const REQUIRED: &str = "required";
 
-const CIPHER_SUITES: Row = ("tls-cipher-suites", Differs("only suites with ECDHE and AEAD"));
-const DELEGATED_AUTHENTICATION: Row = ("authentication-kubeconfig", Differs("--authorization-kubeconfig"));
-const DELEGATED_AUTHORIZATION: Row = (
-    "authorization-kubeconfig",
-    Computed("the in-cluster service account; without one, only health checks are served"),
-);
+const CIPHER_SUITES: StockDefault =
+    Differs { flag: "tls-cipher-suites", help: "only suites with ECDHE and AEAD" };
+const DELEGATED_AUTHENTICATION: StockDefault =
+    Differs { flag: "authentication-kubeconfig", help: "--authorization-kubeconfig" };
+const DELEGATED_AUTHORIZATION: StockDefault = Computed {
+    flag: "authorization-kubeconfig",
+    help: "the in-cluster service account; without one, only health checks are served",
+};

@@ -49,12 +49,54 @@ impl CniOptions {
     pub fn is_chaining(&self) -> bool {
         self.cni_chaining == Some(true)
     }
+
+    /// Returns how plugins are used, or `None` for the built-in network alone. [`check`] rejects options that
+    /// turn on both modes.
+    fn mode(&self) -> Option<CniMode> {
+        if self.is_chaining() {
+            Some(CniMode::Chaining)
+        } else if self.is_on() {
+            Some(CniMode::Replacing)
+        } else {
+            None
+        }
+    }
+
+    /// Whether the flag of `mode` is given as `false`, as opposed to being left out.
+    fn turns_off(&self, mode: CniMode) -> bool {
+        match mode {
+            CniMode::Replacing => self.cni == Some(false),
+            CniMode::Chaining => self.cni_chaining == Some(false),
+        }
+    }
+}
+
+/// How CNI plugins relate to the built-in network.
+///
+/// [`CniOptions`] keeps a field for each mode's flag instead, because a flag that is left out inherits its value
+/// from the last start.
+#[derive(Clone, Copy, Default, PartialEq)]
+enum CniMode {
+    /// The plugins replace the built-in network.
+    #[default]
+    Replacing,
+    /// The plugins are chained to the built-in network's own plugin.
+    Chaining,
+}
+
+impl CniMode {
+    fn flag(self) -> &'static str {
+        match self {
+            Self::Replacing => "--cni",
+            Self::Chaining => "--cni-chaining",
+        }
+    }
 }
 
 /// Returns `options`, with unset ones taken from `earlier`. Turning off what `earlier` has on discards it.
 pub fn merge(options: &CniOptions, earlier: CniOptions) -> CniOptions {
-    let mode_flag = if earlier.is_chaining() { options.cni_chaining } else { options.cni };
-    let earlier = if mode_flag == Some(false) { CniOptions::default() } else { earlier };
+    let earlier_mode = earlier.mode().unwrap_or_default();
+    let earlier = if options.turns_off(earlier_mode) { CniOptions::default() } else { earlier };
 
     CniOptions {
         cni: options.cni.or(earlier.cni),
@@ -69,15 +111,15 @@ pub fn merge(options: &CniOptions, earlier: CniOptions) -> CniOptions {
     }
 }
 
-/// Rejects CNI settings that are given without `--cni`.
+/// Rejects `--cni` together with `--cni-chaining`, and CNI settings that are given without either.
 pub fn check(options: &CniOptions) -> Result<(), Failure> {
-    match (options.is_on(), options.is_chaining()) {
-        (true, true) => {
-            Err("--cni replaces the built-in network, and --cni-chaining extends it: choose one".into())
-        }
-        (false, false) => reject_settings(options, "need --cni"),
-        _ => Ok(()),
+    if options.is_on() && options.is_chaining() {
+        return Err("--cni replaces the built-in network, and --cni-chaining extends it: choose one".into());
     }
+    if options.mode().is_none() {
+        reject_settings(options, "need --cni")?;
+    }
+    Ok(())
 }
 
 /// Rejects CNI settings when this process will not run any plugins.
@@ -101,21 +143,30 @@ pub async fn choose(
     built_in: RoutedNetwork,
 ) -> Result<Arc<dyn NetworkPlugin>, Failure> {
     let plugins = checked_plugins(options, dir).await?;
-    if options.is_chaining() {
-        return Err("--cni-chaining is for `cluster` and `cluster join`".into());
+
+    match options.mode() {
+        None => {
+            json_file::remove(&dir.join(SAVED_FLAGS_FILE))?;
+            Ok(Arc::new(built_in))
+        }
+        Some(CniMode::Replacing) => {
+            remove_built_in(&built_in).await?;
+            json_file::write(&dir.join(SAVED_FLAGS_FILE), options)?;
+            Ok(Arc::new(plugins))
+        }
+        Some(CniMode::Chaining) => Err("--cni-chaining is for `cluster` and `cluster join`".into()),
     }
-    if !options.is_on() {
-        json_file::remove(&dir.join(SAVED_FLAGS_FILE))?;
-        return Ok(Arc::new(built_in));
-    }
+}
+
+/// Undoes the built-in network's changes to the host. Fails if pods are still attached to it.
+async fn remove_built_in(built_in: &RoutedNetwork) -> Result<(), Failure> {
     if built_in.has_pods().await {
         return Err(format!("this node has pods on the built-in network: omit --cni, {REMEDY}").into());
     }
     if built_in.has_changed_host() {
         built_in.cleanup().await?;
     }
-    json_file::write(&dir.join(SAVED_FLAGS_FILE), options)?;
-    Ok(Arc::new(plugins))
+    Ok(())
 }
 
 /// Like [`choose`], for `--cni-chaining`. The caller installs the plugin of `built_in`.
@@ -135,10 +186,13 @@ async fn checked_plugins(options: &CniOptions, dir: &Path) -> Result<CniNetwork,
     check(options)?;
 
     // An unreadable file counts as missing, because this start replaces or removes it.
-    let saved = json_file::read::<CniOptions>(&dir.join(SAVED_FLAGS_FILE)).ok().flatten().unwrap_or_default();
-    let keeps_mode = if saved.is_chaining() { options.is_chaining() } else { options.is_on() };
-    if !keeps_mode && plugins.has_pods().await? {
-        let flag = if saved.is_chaining() { "--cni-chaining" } else { "--cni" };
+    let saved_mode = match json_file::read::<CniOptions>(&dir.join(SAVED_FLAGS_FILE)) {
+        Ok(Some(saved)) => saved.mode().unwrap_or_default(),
+        Ok(None) | Err(_) => CniMode::default(),
+    };
+
+    if options.mode() != Some(saved_mode) && plugins.has_pods().await? {
+        let flag = saved_mode.flag();
         return Err(format!("this node has pods on a CNI network: add {flag}, {REMEDY}").into());
     }
     Ok(plugins)

@@ -59,74 +59,103 @@ const ENCRYPTION_CONFIGURATION: &str = concat!(
     r#"|"identity":|"secretbox":\{"keys":|"name":"key-[0-9]+","secret":"[^"]+"|[\[\]{},])*"#
 );
 
-/// The top-level files, each with a pattern for its content.
-const FILES: &[(&str, &str)] = &[
-    (LOCK_FILE, ""),
-    (RECORD_FILE, r#".*"dataDirId".*"#),
-    ("addons.json", r#"\{\}|.*"path":\s*"/api.*"#),
-    ("admin.kubeconfig", KUBECONFIG),
-    ("config.yaml.from-backup", ".*"),
-    ("control-plane.json", r#".*"address".*"sponsor".*"#),
-    ("control-plane.wish", ".*"),
-    ("controller-manager.kubeconfig", KUBECONFIG),
-    ("former-join.json", r#".*"securePort".*"#),
-    ("images.json", r#"\{\s*"images":\s*\[(\],\s*"sources"|\s*\{\s*"id":\s*"sha256:.*"layers").*"#),
-    ("joined.json", r#".*"nodeName".*"serviceCidr".*"#),
-    ("kube-proxy.disabled", ""),
-    ("kube-proxy.kubeconfig", KUBECONFIG),
-    ("kubelet.kubeconfig", KUBECONFIG),
-    ("maintenance.json", r#".*"tlsSan".*"#),
-    ("node.json", r#"\{\s*"name":\s*"[^"]*"\s*\}"#),
-    ("pod-cidrs", r"[0-9a-f.:/,\s]*"),
-    ("ranges.json", r#".*"loadBalancers".*"#),
-    ("rollout.json", r#".*"earlierFaults".*"#),
-    ("scheduler.kubeconfig", KUBECONFIG),
-    ("settings.json", r#".*"clusterCidr".*"#),
-    ("state.json", r#".*"format".*"hasStore".*"#),
-    ("version", r"(stored )?1\.[0-9]{2}"),
-    ("volumes.json", r#".*"localStoragePaths".*"#),
+/// The content of a file that matters only by its existence.
+const EMPTY: &str = "";
+const ANY_CONTENT: &str = ".*";
+/// A pattern that matches no name, because no name is empty.
+const NO_NAMES: &str = "";
+/// The path of the data directory, relative to itself.
+const ROOT: &str = "";
+
+/// The top-level files.
+const FILES: &[KnownFile] = &[
+    KnownFile { name: LOCK_FILE, content: EMPTY },
+    KnownFile { name: RECORD_FILE, content: r#".*"dataDirId".*"# },
+    KnownFile { name: "addons.json", content: r#"\{\}|.*"path":\s*"/api.*"# },
+    KnownFile { name: "admin.kubeconfig", content: KUBECONFIG },
+    KnownFile { name: "config.yaml.from-backup", content: ANY_CONTENT },
+    KnownFile { name: "control-plane.json", content: r#".*"address".*"sponsor".*"# },
+    KnownFile { name: "control-plane.wish", content: ANY_CONTENT },
+    KnownFile { name: "controller-manager.kubeconfig", content: KUBECONFIG },
+    KnownFile { name: "former-join.json", content: r#".*"securePort".*"# },
+    KnownFile {
+        name: "images.json",
+        content: r#"\{\s*"images":\s*\[(\],\s*"sources"|\s*\{\s*"id":\s*"sha256:.*"layers").*"#,
+    },
+    KnownFile { name: "joined.json", content: r#".*"nodeName".*"serviceCidr".*"# },
+    KnownFile { name: "kube-proxy.disabled", content: EMPTY },
+    KnownFile { name: "kube-proxy.kubeconfig", content: KUBECONFIG },
+    KnownFile { name: "kubelet.kubeconfig", content: KUBECONFIG },
+    KnownFile { name: "maintenance.json", content: r#".*"tlsSan".*"# },
+    KnownFile { name: "node.json", content: r#"\{\s*"name":\s*"[^"]*"\s*\}"# },
+    KnownFile { name: "pod-cidrs", content: r"[0-9a-f.:/,\s]*" },
+    KnownFile { name: "ranges.json", content: r#".*"loadBalancers".*"# },
+    KnownFile { name: "rollout.json", content: r#".*"earlierFaults".*"# },
+    KnownFile { name: "scheduler.kubeconfig", content: KUBECONFIG },
+    KnownFile { name: "settings.json", content: r#".*"clusterCidr".*"# },
+    KnownFile { name: "state.json", content: r#".*"format".*"hasStore".*"# },
+    KnownFile { name: "version", content: r"(stored )?1\.[0-9]{2}" },
+    KnownFile { name: "volumes.json", content: r#".*"localStoragePaths".*"# },
 ];
 
-/// The directories, each with a pattern for the names that the cluster generates in it.
-const DIRS: &[(&str, &str)] = &[
-    ("", r"\.(partial|restore)-[[:alnum:]]{6}|\..+\.kept-until"),
-    ("addons", ""),
-    (
-        "backups",
-        r"(manual|scheduled|upgrade|recovery)-.+-[0-9]{8}T[0-9]{6}Z\.tar\.gz(\.age)?|\.partial-[[:alnum:]]{6}",
-    ),
-    ("damaged", r"[0-9a-f]{64}\.[a-z]+\.json"),
-    ("downloads", "sha[0-9]{3}-[0-9a-f]{64,128}(-[0-9]+)?"),
-    ("etcd", r"etcd\.sock"),
-    ("images", ""),
-    ("kubelet", KUBELET),
-    ("kubelet/pki", r"kubelet-(client|server)-.*"),
-    ("kubelet/pods", POD_UID),
-    ("layers", "[0-9a-f]{24}"),
-    ("logs", "[a-z0-9-]+_[a-z0-9.-]+_[0-9a-f-]{32,36}"),
-    (
-        "manifests",
-        r"(etcd(-alone)?|kube-(apiserver|controller-manager|scheduler))(-commented)?\.yaml(\.old)?",
-    ),
-    ("network", r"cni(\.sock)?|(cni|cni-plugin|host|wireguard)\.json"),
-    ("network/leases", "[0-9.]+|[0-9a-f]*:[0-9a-f:]+"),
-    ("pki", PKI),
-    ("pki/etcd", PKI),
-    ("pki/front-proxy", PKI),
-    ("records", r"[0-9a-f]{24}\.json"),
-    ("rocksdb", ROCKSDB),
-    ("rootless", r"holder\.json|resolv\.conf|netns"),
-    ("run", ""),
-    ("run/netns", SANDBOX_ID),
-    ("sandboxes", SANDBOX_ID),
-    ("store", STORE),
-    ("tmp", "(build|garbage|import|layer)-[0-9a-f]{32}"),
-    ("volumes", r"\.?pvc-[0-9a-f-]{36}"),
+/// The directories, including nested ones.
+const DIRS: &[KnownDir] = &[
+    KnownDir { path: ROOT, generated: r"\.(partial|restore)-[[:alnum:]]{6}|\..+\.kept-until" },
+    KnownDir { path: "addons", generated: NO_NAMES },
+    KnownDir {
+        path: "backups",
+        generated: concat!(
+            r"(manual|scheduled|upgrade|recovery)-.+-[0-9]{8}T[0-9]{6}Z\.tar\.gz(\.age)?",
+            r"|\.partial-[[:alnum:]]{6}"
+        ),
+    },
+    KnownDir { path: "damaged", generated: r"[0-9a-f]{64}\.[a-z]+\.json" },
+    KnownDir { path: "downloads", generated: "sha[0-9]{3}-[0-9a-f]{64,128}(-[0-9]+)?" },
+    KnownDir { path: "etcd", generated: r"etcd\.sock" },
+    KnownDir { path: "images", generated: NO_NAMES },
+    KnownDir { path: "kubelet", generated: KUBELET },
+    KnownDir { path: "kubelet/pki", generated: r"kubelet-(client|server)-.*" },
+    KnownDir { path: "kubelet/pods", generated: POD_UID },
+    KnownDir { path: "layers", generated: "[0-9a-f]{24}" },
+    KnownDir { path: "logs", generated: "[a-z0-9-]+_[a-z0-9.-]+_[0-9a-f-]{32,36}" },
+    KnownDir {
+        path: "manifests",
+        generated: r"(etcd(-alone)?|kube-(apiserver|controller-manager|scheduler))(-commented)?\.yaml(\.old)?",
+    },
+    KnownDir { path: "network", generated: r"cni(\.sock)?|(cni|cni-plugin|host|wireguard)\.json" },
+    KnownDir { path: "network/leases", generated: "[0-9.]+|[0-9a-f]*:[0-9a-f:]+" },
+    KnownDir { path: "pki", generated: PKI },
+    KnownDir { path: "pki/etcd", generated: PKI },
+    KnownDir { path: "pki/front-proxy", generated: PKI },
+    KnownDir { path: "records", generated: r"[0-9a-f]{24}\.json" },
+    KnownDir { path: "rocksdb", generated: ROCKSDB },
+    KnownDir { path: "rootless", generated: r"holder\.json|resolv\.conf|netns" },
+    KnownDir { path: "run", generated: NO_NAMES },
+    KnownDir { path: "run/netns", generated: SANDBOX_ID },
+    KnownDir { path: "sandboxes", generated: SANDBOX_ID },
+    KnownDir { path: "store", generated: STORE },
+    KnownDir { path: "tmp", generated: "(build|garbage|import|layer)-[0-9a-f]{32}" },
+    KnownDir { path: "volumes", generated: r"\.?pvc-[0-9a-f-]{36}" },
 ];
 
 /// The directories to which `cluster restore` and `cluster leave` move entries, a user's files among them.
 static SET_ASIDE: LazyLock<Regex> =
     LazyLock::new(|| compile("(replaced-[0-9]{8}T[0-9]{6}Z|left)-[[:alnum:]]{6}"));
+
+/// A top-level file that the cluster writes.
+struct KnownFile {
+    name: &'static str,
+    /// The pattern for the file's start, which tells it from a user's file of the same name.
+    content: &'static str,
+}
+
+/// A directory that the cluster uses.
+struct KnownDir {
+    /// The path relative to the data directory.
+    path: &'static str,
+    /// The pattern for the names that the cluster generates in it.
+    generated: &'static str,
+}
 
 /// Compiles one of this module's patterns, to match a whole text.
 pub(super) fn compile(pattern: &str) -> Regex {
@@ -135,12 +164,12 @@ pub(super) fn compile(pattern: &str) -> Regex {
 
 /// Returns the pattern for the generated names in the directory `relative`, if the cluster uses that.
 pub(super) fn dir_pattern(relative: &str) -> Option<&'static str> {
-    DIRS.iter().find(|(dir, _)| *dir == relative).map(|(_, pattern)| *pattern)
+    DIRS.iter().find(|dir| dir.path == relative).map(|dir| dir.generated)
 }
 
 /// Whether the cluster writes a top-level file or socket of this name.
 pub(super) fn is_file_name(name: &str) -> bool {
-    SOCKETS.contains(&name) || FILES.iter().any(|(file, _)| *file == name)
+    SOCKETS.contains(&name) || FILES.iter().any(|file| file.name == name)
 }
 
 /// Returns the name of the file of which `name` is a temporary or a quarantined version, or else `name`.
@@ -153,27 +182,39 @@ pub(super) fn original_name(name: &str) -> &str {
 /// Whether the top-level entry `name` has the content that the cluster gives it.
 pub(super) fn has_own_format(dir: &Path, name: &str) -> bool {
     let path = dir.join(name);
-    if let Some((_, pattern)) = FILES.iter().find(|(file, _)| *file == name) {
-        return read_start(&path).is_some_and(|text| compile(pattern).is_match(&text));
+    if let Some(file) = FILES.iter().find(|file| file.name == name) {
+        return has_content(&path, file.content);
     }
     if SOCKETS.contains(&name) {
         return path.symlink_metadata().is_ok_and(|file| file.file_type().is_socket());
     }
+
+    // A temporary or quarantined file may be incomplete, so only its name can be checked.
     is_file_name(original_name(name))
 }
 
-/// Whether the entry `relative` has a name that the cluster generates, but a user's content.
+/// Whether the entry `relative` has a name that the cluster generates, but a user's content. A manifest or an
+/// EncryptionConfiguration that cannot be read counts as the user's.
 pub(super) fn has_foreign_content(root: &Path, relative: &str) -> bool {
     let path = root.join(relative);
-    let content = || read_start(&path).unwrap_or_default();
     let original = original_path(relative);
+    let (dir, name) = original.rsplit_once('/').unwrap_or((ROOT, original));
 
-    match original.rsplit_once('/').unwrap_or(("", original)) {
-        ("manifests", _) => !content().contains("cluster.local/program"),
-        ("pki", "encryption.yaml") => !compile(ENCRYPTION_CONFIGURATION).is_match(&content()),
-        ("" | "backups", _) => path.is_dir() && !is_staging_dir(&path),
+    match dir {
+        "manifests" => !is_generated_manifest(&path),
+        "pki" if name == "encryption.yaml" => !has_content(&path, ENCRYPTION_CONFIGURATION),
+        ROOT | "backups" => path.is_dir() && !is_staging_dir(&path),
         _ => false,
     }
+}
+
+fn has_content(path: &Path, pattern: &str) -> bool {
+    read_start(path).is_some_and(|text| compile(pattern).is_match(&text))
+}
+
+/// Whether a static pod manifest has the annotation with the ID of the build that generated it.
+fn is_generated_manifest(path: &Path) -> bool {
+    read_start(path).is_some_and(|text| text.contains("cluster.local/program"))
 }
 
 fn is_staging_dir(dir: &Path) -> bool {
@@ -183,12 +224,15 @@ fn is_staging_dir(dir: &Path) -> bool {
 /// Whether `name` is a top-level directory with entries that were set aside. It is laid out like a data directory.
 pub(super) fn is_set_aside_dir(root: &Path, name: &str) -> bool {
     let path = root.join(name);
-    // A user's directory can have a name such as `left-photos`.
-    let has_data = || ["pki/ca.crt", "store/lock"].iter().any(|file| path.join(file).exists());
+    if !SET_ASIDE.is_match(name) || !path.symlink_metadata().is_ok_and(|dir| dir.is_dir()) {
+        return false;
+    }
+    if name.starts_with("replaced-") {
+        return true;
+    }
 
-    SET_ASIDE.is_match(name)
-        && path.symlink_metadata().is_ok_and(|dir| dir.is_dir())
-        && (name.starts_with("replaced-") || has_data())
+    // Without a timestamp, the name proves little: a user's directory can be called `left-photos`.
+    path.join("pki/ca.crt").exists() || path.join("store/lock").exists()
 }
 
 /// Returns the path that an entry had before it was set aside, or else `path`.
@@ -226,11 +270,11 @@ mod tests {
 
     #[test]
     fn data_dir_layout_patterns_compile_and_spare_ordinary_names() {
-        for (name, pattern) in DIRS {
-            assert!(!compile(pattern).is_match("notes.txt"), "{name}");
+        for dir in DIRS {
+            assert!(!compile(dir.generated).is_match("notes.txt"), "{}", dir.path);
         }
-        for (_, pattern) in FILES {
-            compile(pattern);
+        for file in FILES {
+            compile(file.content);
         }
     }
 }

@@ -48,24 +48,16 @@ impl Removal {
         removal
     }
 
+    /// Selects the files that the cluster has generated or created, including those behind symbolic links.
     fn through_links(root: &Path) -> Self {
+        // Without a record, no file counts as created, and only the layout decides.
         let record = DataDirRecord::read(root).unwrap_or_default();
         let Listing { generated, mut dirs, foreign } = Listing::read(root);
         let mounts = mount_points_below(root);
 
         let mut trees: BTreeSet<String> = generated.into_iter().collect();
         for path in foreign {
-            let is_created = match path.split_once('/') {
-                // A link or a mount that has replaced the created directory may lead to anything.
-                Some((dir, _)) => {
-                    record.created.contains(dir)
-                        && mounts
-                            .as_ref()
-                            .is_some_and(|mounts| is_plain_entry(root, Path::new(&path), mounts))
-                }
-                None => record.created.contains(&path) && root.join(&path).is_file(),
-            };
-            if is_created {
+            if is_created(root, &path, &record, mounts.as_deref()) {
                 trees.insert(path);
             }
         }
@@ -78,12 +70,8 @@ impl Removal {
     /// that only share a name with the cluster's.
     fn without_provided(mut self) -> Self {
         let record = DataDirRecord::read(&self.root).unwrap_or_default();
-        let is_provided = |path: &str| record.preexisting.contains(path);
 
-        self.trees.retain(|path| {
-            let is_provided = is_provided(path) || is_provided(layout::original_path(path));
-            !is_provided || prepared_ca::includes(&self.root.join(path))
-        });
+        self.trees.retain(|path| !is_provided(&self.root, path, &record));
         self.trees.retain(|path| !layout::has_foreign_content(&self.root, path));
         self
     }
@@ -130,6 +118,28 @@ impl Removal {
     }
 }
 
+/// Whether the record shows that the cluster has created an entry that the layout does not know.
+fn is_created(root: &Path, path: &str, record: &DataDirRecord, mounts: Option<&[PathBuf]>) -> bool {
+    let Some((dir, _)) = path.split_once('/') else {
+        return record.created.contains(path) && root.join(path).is_file();
+    };
+    if !record.created.contains(dir) {
+        return false;
+    }
+
+    // A link or a mount that has replaced the created directory may lead to anything. If the mounts are
+    // unknown, that cannot be ruled out.
+    let Some(mounts) = mounts else { return false };
+    link_above(root, path).is_none() && !overlaps_mount(Path::new(path), mounts)
+}
+
+/// Whether the user has provided an entry before the first start. A prepared CA is the cluster's own.
+fn is_provided(root: &Path, path: &str, record: &DataDirRecord) -> bool {
+    let is_preexisting =
+        record.preexisting.contains(path) || record.preexisting.contains(layout::original_path(path));
+    is_preexisting && !prepared_ca::includes(&root.join(path))
+}
+
 /// Returns the outermost parent of `path` that is a symbolic link, relative to `root`.
 fn link_above(root: &Path, path: &str) -> Option<String> {
     let mut parents = path.match_indices('/').filter_map(|(end, _)| path.get(..end));
@@ -145,11 +155,9 @@ fn mount_points_below(root: &Path) -> Option<Vec<PathBuf>> {
     Some(points.filter_map(|point| point.strip_prefix(&root).ok()).map(Path::to_owned).collect())
 }
 
-/// Whether the entry `path` is behind no link, and neither is on nor contains one of `mounts`.
-fn is_plain_entry(root: &Path, path: &Path, mounts: &[PathBuf]) -> bool {
-    let mut parents = path.ancestors().skip(1).filter(|parent| !parent.as_os_str().is_empty());
-    !parents.any(|parent| root.join(parent).is_symlink())
-        && !mounts.iter().any(|point| point.starts_with(path) || path.starts_with(point))
+/// Whether the entry `path` is on one of `mounts`, or contains one.
+fn overlaps_mount(path: &Path, mounts: &[PathBuf]) -> bool {
+    mounts.iter().any(|point| point.starts_with(path) || path.starts_with(point))
 }
 
 fn remove(path: &Path) -> Result<(), Failure> {
