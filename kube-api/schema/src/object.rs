@@ -114,7 +114,7 @@ pub fn is_same_managed_fields(given: &str, stored: &str) -> bool {
 /// Splits a stored object into its JSON without `managedFields`, and their JSON with fields sorted by name.
 /// Returns `None` if it has none, or is not compact.
 pub fn split_managed_fields(stored: &[u8]) -> Option<(Vec<u8>, String)> {
-    let mut head = stored.get(..metadata_start(stored))?;
+    let mut head = stored.get(..metadata_start(stored)?)?;
     let mut scanner = JsonScanner::new(stored.get(head.len()..)?);
     while *scanner.key()? != *b"managedFields" {
         scanner.value_text()?;

@@ -1,7 +1,18 @@
 //! A stored object together with its resourceVersion.
+//!
+//! The stored JSON lacks `resourceVersion`, which is known only after the write commits. It is spliced in
+//! without parsing, which relies on the layout that [`crate::object::encode`] writes: compact JSON that starts
+//! with `kind`, `apiVersion` and `metadata`, so that the first `"metadata":{` is the object's own.
+//!
+//! ```text
+//! {"kind":"Pod","apiVersion":"v1","metadata":{"name":"a","uid":"1","labels":{}},"spec":{}}
+//!                                 ^           ^                    ^
+//!                  type_meta_length           metadata_start       version_offset
+//! ```
 #![expect(missing_docs, reason = "internal")]
 
 use std::fmt::NumBuffer;
+use std::num::NonZeroUsize;
 
 use bytes::{Buf, Bytes};
 use kube_store::Revision;
@@ -12,8 +23,10 @@ use crate::scanner::{JsonScanner, plain_length};
 const METADATA_PREFIX: &[u8] = b"\"metadata\":{";
 /// The JSON prefix of the `resourceVersion` field, which is inserted into `metadata`.
 const VERSION_PREFIX: &[u8] = b"\"resourceVersion\":\"";
+/// The length of the longest revision in decimal, which is `i64::MIN`.
+const MAX_REVISION_LEN: usize = 20;
 /// The maximum length of the inserted field: the prefix, the number, a quote and a comma.
-const MAX_VERSION_FIELD_LEN: usize = VERSION_PREFIX.len() + 22;
+const MAX_VERSION_FIELD_LEN: usize = VERSION_PREFIX.len() + MAX_REVISION_LEN + "\",".len();
 
 /// A stored object's JSON and its revision. The bytes are shared with an in-process store, and
 /// `resourceVersion` is spliced in only when they must be copied anyway.
@@ -21,8 +34,8 @@ const MAX_VERSION_FIELD_LEN: usize = VERSION_PREFIX.len() + 22;
 pub struct VersionedObject {
     pub stored: Bytes,
     pub revision: Revision,
-    /// The byte offset at which `resourceVersion` is inserted, or 0 if the object has no `metadata`.
-    version_offset: usize,
+    /// The byte offset at which `resourceVersion` is inserted. An object without `metadata` gets none.
+    version_offset: Option<NonZeroUsize>,
 }
 
 impl VersionedObject {
@@ -57,7 +70,7 @@ impl VersionedObject {
     /// Splits the JSON into a small head and a tail that shares the stored bytes, so that a slow client holds
     /// no copy.
     pub fn into_chunks(self) -> [Bytes; 2] {
-        let mut head = Vec::with_capacity(self.version_offset + MAX_VERSION_FIELD_LEN);
+        let mut head = Vec::with_capacity(self.head_length() + MAX_VERSION_FIELD_LEN);
         let tail = self.split(&mut head);
         [head.into(), tail]
     }
@@ -75,46 +88,51 @@ impl VersionedObject {
 
     /// Converts the object into a list item that omits `omitted` bytes: its [`Self::type_meta_length`], or 0.
     pub fn into_list_item(mut self, omitted: u16) -> JsonListItem {
-        let omitted = usize::from(omitted).min(self.version_offset);
+        let head_length = self.head_length();
+        let omitted = usize::from(omitted).min(head_length);
         self.stored.advance(omitted);
-        self.version_offset -= omitted;
+        self.version_offset = NonZeroUsize::new(head_length - omitted);
         JsonListItem { needs_brace: omitted > 0, rest: self }
     }
 
-    fn write_head(&self, out: &mut Vec<u8>) {
-        if self.version_offset > 0 {
-            out.extend_from_slice(&self.stored[..self.version_offset]);
-            out.extend_from_slice(VERSION_PREFIX);
-            out.extend_from_slice(self.revision.format_into(&mut NumBuffer::new()).as_bytes());
-            out.extend_from_slice(self.version_end());
-        }
+    /// Returns the number of stored bytes that [`Self::write_head`] copies.
+    fn head_length(&self) -> usize {
+        self.version_offset.map_or(0, NonZeroUsize::get)
     }
 
-    fn version_end(&self) -> &'static [u8] {
-        if self.stored.get(self.version_offset) == Some(&b'}') { b"\"" } else { b"\"," }
+    /// Writes the JSON up to and including the `resourceVersion` field, if the object gets one.
+    fn write_head(&self, out: &mut Vec<u8>) {
+        let Some(offset) = self.version_offset else { return };
+        out.extend_from_slice(&self.stored[..offset.get()]);
+        out.extend_from_slice(VERSION_PREFIX);
+        out.extend_from_slice(self.revision.format_into(&mut NumBuffer::new()).as_bytes());
+        out.extend_from_slice(self.version_suffix(offset));
+    }
+
+    /// Returns the closing quote of the `resourceVersion` at `offset`, with a comma if another field follows.
+    fn version_suffix(&self, offset: NonZeroUsize) -> &'static [u8] {
+        let is_last_field = self.stored.get(offset.get()) == Some(&b'}');
+        if is_last_field { b"\"" } else { b"\"," }
     }
 }
 
 impl ChunkedListItem for VersionedObject {
     fn length(&self) -> usize {
-        // An object without `metadata` gets no `resourceVersion`.
-        if self.version_offset == 0 {
-            return self.stored.len();
-        }
+        let Some(offset) = self.version_offset else { return self.stored.len() };
 
         let sign = if self.revision < 0 { "-" } else { "" };
         let digits = self.revision.unsigned_abs().checked_ilog10().map_or(1, |log| log as usize + 1);
-        self.stored.len() + VERSION_PREFIX.len() + sign.len() + digits + self.version_end().len()
+        self.stored.len() + VERSION_PREFIX.len() + sign.len() + digits + self.version_suffix(offset).len()
     }
 
     fn write(&self, out: &mut Vec<u8>) {
         self.write_head(out);
-        out.extend_from_slice(&self.stored[self.version_offset..]);
+        out.extend_from_slice(&self.stored[self.head_length()..]);
     }
 
     fn split(self, head: &mut Vec<u8>) -> Bytes {
         self.write_head(head);
-        self.stored.slice(self.version_offset..)
+        self.stored.slice(self.head_length()..)
     }
 }
 
@@ -166,21 +184,28 @@ fn after_type_meta(object: &[u8]) -> Option<&[u8]> {
     Some(scanner.rest())
 }
 
-/// Returns the byte offset of the first field in `metadata`, or 0 if there is no `metadata`.
-pub(crate) fn metadata_start(object: &[u8]) -> usize {
-    let mut after_braces = (1..).zip(object).filter(|(_, byte)| **byte == b'{').map(|(at, _)| at);
-    after_braces.find(|at| object[..*at].ends_with(METADATA_PREFIX)).unwrap_or(0)
+/// Returns the byte offset of the first field in `metadata`, or `None` if there is no `metadata`.
+pub(crate) fn metadata_start(object: &[u8]) -> Option<usize> {
+    for (index, &byte) in object.iter().enumerate() {
+        // The prefix ends with a brace. Braces are rare, so the whole prefix is compared only at those.
+        let end = index + 1;
+        if byte == b'{' && object[..end].ends_with(METADATA_PREFIX) {
+            return Some(end);
+        }
+    }
+    None
 }
 
-/// Returns the byte offset at which `resourceVersion` belongs, or 0 if there is no `metadata`.
-fn version_offset(object: &[u8]) -> usize {
-    // These fields precede `resourceVersion` in upstream's order.
-    let rest = &object[metadata_start(object)..];
+/// Returns the byte offset at which `resourceVersion` belongs, or `None` if there is no `metadata`.
+fn version_offset(object: &[u8]) -> Option<NonZeroUsize> {
+    let rest = &object[metadata_start(object)?..];
+
+    // These fields precede `resourceVersion` in upstream's order, and each may be absent.
     let rest = after_field(rest, b"\"name\":\"").unwrap_or(rest);
     let rest = after_field(rest, b"\"generateName\":\"").unwrap_or(rest);
     let rest = after_field(rest, b"\"namespace\":\"").unwrap_or(rest);
     let rest = after_field(rest, b"\"uid\":\"").unwrap_or(rest);
-    object.len() - rest.len()
+    NonZeroUsize::new(object.len() - rest.len())
 }
 
 /// Skips a field with a plain string, and the comma after it.

@@ -7,6 +7,7 @@ use kube_api_schema::nesting;
 use kube_api_schema::object;
 use kube_store::Revision;
 use serde_json::Value;
+use tracing::debug;
 
 use super::cross_version::Conversions;
 use super::managers::FieldManagers;
@@ -71,7 +72,13 @@ pub fn take_client_managed_fields(object: &mut Value, stored: &str) -> Option<Fi
     let managers = match given.as_array()?.as_slice() {
         [] => FieldManagers::default(),
         [Value::Object(entry)] if entry.is_empty() => FieldManagers::default(),
-        _ => FieldManagers::from_client(given)?,
+        entries => match FieldManagers::from_client(entries) {
+            Ok(managers) => managers,
+            Err(error) => {
+                debug!(?error, "the submitted managedFields are malformed and are not used");
+                return None;
+            }
+        },
     };
     take_managed_fields(object);
     Some(managers)

@@ -16,6 +16,25 @@ use super::field_set::{FieldSet, may_collapse};
 const MAX_UPDATE_MANAGERS: usize = 10;
 /// The field manager into which the oldest `Update` entries are merged when there are too many.
 const ANCIENT_CHANGES: &str = "ancient-changes";
+/// The only supported `fieldsType`.
+const FIELDS_V1: &str = "FieldsV1";
+/// The format of an entry's `time`: RFC 3339 in UTC with whole seconds, so that times sort as text.
+const TIME_FORMAT: &str = "%Y-%m-%dT%H:%M:%SZ";
+
+/// The reason why the `managedFields` that a client sent are malformed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ManagedFieldsError {
+    #[error("an entry cannot be decoded")]
+    Decode(#[source] serde_json::Error),
+    #[error("an entry's fieldsType is not {FIELDS_V1}")]
+    UnsupportedFieldsType,
+    #[error("an entry has no apiVersion")]
+    MissingApiVersion,
+    #[error("an entry's time is not a timestamp")]
+    InvalidTime(#[source] jiff::Error),
+    #[error("an entry's fieldsV1 is not a field set")]
+    InvalidFieldSet,
+}
 
 /// The operation of a `managedFields` entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -67,14 +86,17 @@ impl FieldManager<'_> {
 pub(super) struct ManagerIdentity<'m> {
     operation: ManagedFieldsOperation,
     name: &'m str,
-    /// Empty for an `Apply` manager, which has one entry for all API versions.
-    api_version: &'m str,
+    /// `None` for an `Apply` manager, which has one entry for all API versions.
+    api_version: Option<&'m str>,
     subresource: &'m str,
 }
 
 impl<'m> ManagerIdentity<'m> {
     fn new(operation: ManagedFieldsOperation, name: &'m str, version: &'m str, subresource: &'m str) -> Self {
-        let api_version = if operation == ManagedFieldsOperation::Apply { "" } else { version };
+        let api_version = match operation {
+            ManagedFieldsOperation::Apply => None,
+            ManagedFieldsOperation::Update => Some(version),
+        };
         Self { operation, name, api_version, subresource }
     }
 }
@@ -110,27 +132,46 @@ pub(super) struct ManagedFieldsEntry {
 }
 
 impl ManagedFieldsEntry {
-    fn new(manager: &FieldManager<'_>, fields: &FieldSet) -> Option<Self> {
-        let fields = to_raw_value(fields).ok()?;
-        Some(Self {
+    fn new(manager: &FieldManager<'_>, fields: &FieldSet) -> Self {
+        Self {
             api_version: manager.api_version.clone(),
-            fields_type: "FieldsV1".to_owned(),
-            fields,
+            fields_type: FIELDS_V1.to_owned(),
+            fields: encode_fields(fields),
             manager: manager.name.to_owned(),
             operation: manager.operation,
             subresource: manager.subresource.to_owned(),
             time: Some(manager.time.clone()),
-        })
+        }
     }
 
+    /// Parses an entry that a client sent, and normalizes its time and its field set.
+    fn from_client(value: &Value) -> Result<Self, ManagedFieldsError> {
+        let mut entry: Self = serde_json::from_value(value.clone()).map_err(ManagedFieldsError::Decode)?;
+        if entry.fields_type != FIELDS_V1 {
+            return Err(ManagedFieldsError::UnsupportedFieldsType);
+        }
+        if entry.api_version.is_empty() {
+            return Err(ManagedFieldsError::MissingApiVersion);
+        }
+
+        if let Some(time) = &mut entry.time {
+            let timestamp: Timestamp = time.parse().map_err(ManagedFieldsError::InvalidTime)?;
+            *time = timestamp.strftime(TIME_FORMAT).to_string();
+        }
+
+        let fields = FieldSet::parse(entry.fields.get()).ok_or(ManagedFieldsError::InvalidFieldSet)?;
+        entry.set_fields(&fields);
+        Ok(entry)
+    }
+
+    /// Parses the field set. A stored entry with a malformed one owns nothing, so that the object stays
+    /// writable.
     pub(super) fn fields(&self) -> FieldSet {
         FieldSet::parse(self.fields.get()).unwrap_or_default()
     }
 
     pub(super) fn set_fields(&mut self, fields: &FieldSet) {
-        if let Ok(text) = to_raw_value(fields) {
-            self.fields = text;
-        }
+        self.fields = encode_fields(fields);
     }
 
     pub(super) fn identity(&self) -> ManagerIdentity<'_> {
@@ -232,24 +273,15 @@ impl FieldManagers {
         Self(serde_json::from_str(text).unwrap_or_default())
     }
 
-    /// Parses the `managedFields` that a client sent; `None` if they are malformed, which must be reported to
-    /// the client.
-    pub fn from_client(value: &Value) -> Option<Self> {
+    /// Parses the `managedFields` entries that a client sent. Of several entries for one manager, the last wins.
+    pub(super) fn from_client(values: &[Value]) -> Result<Self, ManagedFieldsError> {
         let mut entries: Vec<ManagedFieldsEntry> = Vec::new();
-        for entry in value.as_array()? {
-            let mut entry: ManagedFieldsEntry = serde_json::from_value(entry.clone()).ok()?;
-            if entry.fields_type != "FieldsV1" || entry.api_version.is_empty() {
-                return None;
-            }
-            if let Some(time) = &mut entry.time {
-                *time = time.parse::<Timestamp>().ok()?.strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
-            }
-            let fields = FieldSet::parse(entry.fields.get())?;
-            entry.set_fields(&fields);
+        for value in values {
+            let entry = ManagedFieldsEntry::from_client(value)?;
             entries.retain(|other| other.identity() != entry.identity());
             entries.push(entry);
         }
-        Some(Self(entries))
+        Ok(Self(entries))
     }
 
     /// Serializes the `managedFields` to JSON; an empty string if there are none.
@@ -258,7 +290,7 @@ impl FieldManagers {
             return String::new();
         }
         self.0.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
-        serde_json::to_string(&self.0).unwrap_or_default()
+        serde_json::to_string(&self.0).expect("entries hold only strings and raw JSON")
     }
 
     pub(super) fn entry_for(&self, manager: &FieldManager<'_>) -> Option<&ManagedFieldsEntry> {
@@ -268,10 +300,8 @@ impl FieldManagers {
     /// Replaces the fields that `manager` owns.
     pub(super) fn set_owned(&mut self, manager: &FieldManager<'_>, fields: &FieldSet) {
         self.0.retain(|entry| !entry.belongs_to(manager));
-        if !fields.is_empty()
-            && let Some(entry) = ManagedFieldsEntry::new(manager, fields)
-        {
-            self.0.push(entry);
+        if !fields.is_empty() {
+            self.0.push(ManagedFieldsEntry::new(manager, fields));
         }
     }
 
@@ -365,4 +395,8 @@ impl FieldManagers {
         }
         self.0 = kept;
     }
+}
+
+fn encode_fields(fields: &FieldSet) -> Box<RawValue> {
+    to_raw_value(fields).expect("a field set is a tree of maps with string keys")
 }

@@ -7,7 +7,7 @@ use kube_api_schema::Level;
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_schema::schema;
-use kube_api_schema::schema::{Definition, Property, Schema, SchemaRef, Type};
+use kube_api_schema::schema::{Definition, GroupVersionKind, Property, Schema, SchemaRef, Type};
 use kube_api_values::names::NameRule;
 use serde_json::{Value, json};
 
@@ -313,7 +313,11 @@ fn envelope_schema(group: &str, version: &str, kind: &str) -> SchemaRef {
 
     SchemaRef::new(Definition {
         name: format!("{}.{version}.{kind}", domain.join(".")),
-        kinds: vec![[group.to_owned(), version.to_owned(), kind.to_owned()]],
+        kinds: vec![GroupVersionKind {
+            group: group.to_owned(),
+            version: version.to_owned(),
+            kind: kind.to_owned(),
+        }],
         properties: vec![
             optional_property("apiVersion", Type::String),
             optional_property("kind", Type::String),

@@ -32,5 +32,5 @@ mod tests;
 
 pub use builtin::{builtin, builtin_definitions, description, object_meta};
 pub use check::{CheckError, FieldValidation, MismatchedValue};
-pub use node::{Definition, ListType, PatchStrategy, Property, Schema, SchemaRef, Type};
+pub use node::{Definition, GroupVersionKind, ListType, PatchStrategy, Property, Schema, SchemaRef, Type};
 pub use structural::structural;

@@ -118,13 +118,24 @@ pub struct Property {
     pub schema: Schema,
 }
 
+/// An object type, as listed in `x-kubernetes-group-version-kind`.
+#[derive(Debug, Clone)]
+pub struct GroupVersionKind {
+    /// The API group, which is empty for the core group.
+    pub group: String,
+    /// The API version within the group, such as `v1`.
+    pub version: String,
+    /// The kind, such as `Pod`.
+    pub kind: String,
+}
+
 /// A named schema: a struct, or a named scalar such as `Time` or `Quantity`.
 #[derive(Debug, Clone)]
 pub struct Definition {
     /// The full name: `io.k8s.api.core.v1.Pod`.
     pub name: String,
-    /// The group, version and kind of each object type that this definition describes.
-    pub kinds: Vec<[String; 3]>,
+    /// The object types that this definition describes.
+    pub kinds: Vec<GroupVersionKind>,
     /// The properties, sorted by name. Empty for a scalar or for a struct without fields.
     pub properties: Vec<Property>,
     /// How an absent or zero value of each property is serialized, in the order of `properties`.

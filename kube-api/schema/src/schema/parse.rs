@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::builtin::{by_short_name, to_full_name};
-use super::node::{Definition, LazyDefinition, ListType, Property, Schema, Type};
+use super::node::{Definition, GroupVersionKind, LazyDefinition, ListType, Property, Schema, Type};
 use super::zero::ZeroValuePolicy;
 use crate::Level;
 
@@ -38,7 +38,7 @@ fn parse_line(definition: &mut Definition, line: &str) {
         let group = parts.next().unwrap_or_default();
         let version = parts.next().unwrap_or_default();
         let kind = parts.next().unwrap_or_default();
-        definition.kinds.push([group, version, kind]);
+        definition.kinds.push(GroupVersionKind { group, version, kind });
     } else if line == "%ma" {
         definition.atomic = true;
     } else if let Some(letter) = line.strip_prefix('%') {
@@ -86,6 +86,7 @@ fn parse_property(level: Level, line: &str) -> (Property, ZeroValuePolicy) {
 
 fn apply_flag(schema: &mut Schema, word: &str) {
     if let Some(default) = word.strip_prefix('=') {
+        // The table is generated, so its JSON is well-formed.
         schema.default = serde_json::from_str(default).ok();
     } else if let Some(keys) = word.strip_prefix("lm:") {
         schema.list_type = Some(ListType::Map(keys.split(',').map(str::to_owned).collect()));

@@ -63,7 +63,10 @@ fn definition_schema(spec_version: OpenApiVersion, definition: &Definition) -> V
         value["x-kubernetes-unions"] = json!(definition.unions);
     }
     if !definition.kinds.is_empty() {
-        let kinds = definition.kinds.iter().map(|[g, v, k]| json!({"group": g, "version": v, "kind": k}));
+        let kinds = definition
+            .kinds
+            .iter()
+            .map(|gvk| json!({"group": gvk.group, "version": gvk.version, "kind": gvk.kind}));
         value["x-kubernetes-group-version-kind"] = kinds.collect();
     }
     value

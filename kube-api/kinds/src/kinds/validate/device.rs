@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use kube_api_cel::{Environment, MAX_COST};
+use kube_api_cel::{Environment, MAX_COST, Type};
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
@@ -106,13 +106,13 @@ pub(super) const OPAQUE_CONFIG: &[FieldRule] = &[
 /// The maximum size in bytes of a CEL selector expression, and of opaque driver data.
 const MAX_DATA_BYTES: usize = 10 * 1024;
 
+static SELECTOR_ENVIRONMENT: LazyLock<Environment> = LazyLock::new(Environment::for_device_selectors);
+
 pub(super) fn validate_data_size(errors: &mut ErrorList, data: &Value, path: &FieldPath<'_>) {
     if data.to_string().len() > MAX_DATA_BYTES {
         errors.add(FieldError::too_long(path, MAX_DATA_BYTES));
     }
 }
-
-static SELECTOR_ENVIRONMENT: LazyLock<Environment> = LazyLock::new(Environment::for_device_selectors);
 
 fn validate_selector_expression(errors: &mut ErrorList, source: &Value, path: &FieldPath<'_>) {
     let source = source.as_str().unwrap_or_default();
@@ -123,7 +123,7 @@ fn validate_selector_expression(errors: &mut ErrorList, source: &Value, path: &F
 
     match SELECTOR_ENVIRONMENT.compile(source) {
         Err(error) => errors.add(FieldError::invalid(path, source, error.detail())),
-        Ok(program) if !matches!(program.result().to_string().as_str(), "bool" | "any") => {
+        Ok(program) if !is_selector_result(program.result()) => {
             let detail = format!("must evaluate to bool or the unknown type, not {:#}", program.result());
             errors.add(FieldError::invalid(path, source, detail));
         }
@@ -132,6 +132,12 @@ fn validate_selector_expression(errors: &mut ErrorList, source: &Value, path: &F
         }
         Ok(_) => {}
     }
+}
+
+/// Whether a selector may have this type: `bool`, or `any`, which is checked only at evaluation.
+fn is_selector_result(result: &Type) -> bool {
+    // `Type::is_dynamic` would also accept `dyn`, and `Type` tells the two apart only by their names.
+    result.is_bool() || result.to_string() == "any"
 }
 
 fn validate_exactly_or_first_available(errors: &mut ErrorList, request: &Value, path: &FieldPath<'_>) {

@@ -15,6 +15,48 @@ use super::{
 const MAX_ID: i64 = i32::MAX as i64;
 pub(super) const ID: FieldConstraint = FieldConstraint::InRange(0, MAX_ID);
 const PROFILE_TYPES: &[&str] = &["Localhost", "RuntimeDefault", "Unconfined"];
+const MAX_APP_ARMOR_PROFILE_BYTES: usize = 4095;
+
+const SYS_ADMIN: &str = "CAP_SYS_ADMIN";
+/// Upstream's message, which spells `capabilities.Add` with the name of the Go field.
+const SYS_ADMIN_CONFLICT: &str =
+    "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN";
+
+/// The JSON pointers to the pod spec, for all kinds that have one.
+const POD_SPEC_POINTERS: [&str; 4] =
+    ["/spec", "/template/spec", "/spec/template/spec", "/spec/jobTemplate/spec/template/spec"];
+
+/// The fields of a container's `SecurityContext`, in upstream's order.
+const SECURITY_CONTEXT_FIELDS: [&str; 12] = [
+    "capabilities",
+    "privileged",
+    "seLinuxOptions",
+    "windowsOptions",
+    "runAsUser",
+    "runAsGroup",
+    "runAsNonRoot",
+    "readOnlyRootFilesystem",
+    "allowPrivilegeEscalation",
+    "procMount",
+    "seccompProfile",
+    "appArmorProfile",
+];
+
+const MAX_SYSCTL_LENGTH: usize = 253;
+const SYSCTL_PATTERN: &str = r"^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$";
+/// The sysctls of the IPC namespace, apart from those under `fs.mqueue`.
+const IPC_SYSCTLS: [&str; 10] = [
+    "kernel.sem",
+    "kernel.shmall",
+    "kernel.shmmax",
+    "kernel.shmmni",
+    "kernel.shm_rmid_forced",
+    "kernel.shm",
+    "kernel.msgmax",
+    "kernel.msgmnb",
+    "kernel.msgmni",
+    "kernel.msg",
+];
 
 static IDS: LazyLock<CompiledFieldRules> = LazyLock::new(|| {
     CompiledFieldRules::new(&[
@@ -93,20 +135,13 @@ pub(super) fn validate_container_security_context(
     }
 }
 
-const SYS_ADMIN: &str = "CAP_SYS_ADMIN";
-const SYS_ADMIN_CONFLICT: &str =
-    "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN";
-
-/// The JSON pointers to the pod spec, for all kinds that have one.
-const POD_SPEC_POINTERS: [&str; 4] =
-    ["/spec", "/template/spec", "/spec/template/spec", "/spec/jobTemplate/spec/template/spec"];
-
 /// Drops the errors about `CAP_SYS_ADMIN` from those of an update, if a container of the old pod or pod template had
 /// that capability without explicitly allowing privilege escalation.
 pub(super) fn allow_existing_sys_admin(errors: &mut Vec<FieldError>, old: &Value) {
     let mut specs = POD_SPEC_POINTERS.iter().filter_map(|pointer| old.pointer(pointer));
     if specs.any(has_sys_admin_without_escalation) {
-        // The detail starts with the security context itself, so only its end identifies the error.
+        // The error about `privileged` has the same kind and path, and both details start with the security
+        // context itself. So only the end of the detail, the constant that it was built from, tells them apart.
         errors.retain(|error| !error.detail.ends_with(SYS_ADMIN_CONFLICT));
     }
 }
@@ -119,22 +154,6 @@ fn has_sys_admin_without_escalation(spec: &Value) -> bool {
             && added.iter().any(|capability| capability == SYS_ADMIN)
     })
 }
-
-/// The fields of a container's `SecurityContext`, in upstream's order.
-const SECURITY_CONTEXT_FIELDS: [&str; 12] = [
-    "capabilities",
-    "privileged",
-    "seLinuxOptions",
-    "windowsOptions",
-    "runAsUser",
-    "runAsGroup",
-    "runAsNonRoot",
-    "readOnlyRootFilesystem",
-    "allowPrivilegeEscalation",
-    "procMount",
-    "seccompProfile",
-    "appArmorProfile",
-];
 
 fn validate_seccomp_profile(errors: &mut ErrorList, profile: &Value, path: &FieldPath<'_>) {
     let at = path.child("localhostProfile");
@@ -155,7 +174,6 @@ fn validate_seccomp_profile(errors: &mut ErrorList, profile: &Value, path: &Fiel
 }
 
 fn validate_app_armor_profile(errors: &mut ErrorList, profile: &Value, path: &FieldPath<'_>) {
-    const MAX: usize = 4095;
     let at = path.child("localhostProfile");
     validate_profile_type(errors, profile, path, "appArmorProfile");
     let name = profile.field("localhostProfile").and_then(Value::as_str);
@@ -168,8 +186,8 @@ fn validate_app_armor_profile(errors: &mut ErrorList, profile: &Value, path: &Fi
                 let detail = "must not be padded with whitespace";
                 errors.add(FieldError::invalid(at, name, detail));
             }
-            if name.len() > MAX {
-                errors.add(FieldError::too_long(at, MAX));
+            if name.len() > MAX_APP_ARMOR_PROFILE_BYTES {
+                errors.add(FieldError::too_long(at, MAX_APP_ARMOR_PROFILE_BYTES));
             }
         }
         ("RuntimeDefault" | "Unconfined", Some(name)) => {
@@ -189,9 +207,6 @@ fn validate_profile_type(errors: &mut ErrorList, profile: &Value, path: &FieldPa
     }
 }
 
-const MAX_SYSCTL: usize = 253;
-const SYSCTL: &str = r"^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$";
-
 fn validate_sysctls(errors: &mut ErrorList, spec: &Value, context: &Value, path: &FieldPath<'_>) {
     let host_network = is_true(spec, "hostNetwork");
     let host_ipc = is_true(spec, "hostIPC");
@@ -202,11 +217,14 @@ fn validate_sysctls(errors: &mut ErrorList, spec: &Value, context: &Value, path:
         if name.is_empty() {
             errors.add(FieldError::required(path, ""));
         } else if !is_sysctl(name) {
-            let detail = format!("must have at most {MAX_SYSCTL} characters and match regex {SYSCTL}");
+            let detail =
+                format!("must have at most {MAX_SYSCTL_LENGTH} characters and match regex {SYSCTL_PATTERN}");
             errors.add(FieldError::invalid(path, name, detail));
         } else if !seen.insert(name) {
             errors.add(FieldError::duplicate(path, name));
         }
+
+        // In a namespace that the pod shares with the host, the sysctl would change the host's setting.
         let shared = match sysctl_namespace(name) {
             Some(SysctlNamespace::Network) if host_network => "hostNetwork",
             Some(SysctlNamespace::Ipc) if host_ipc => "hostIPC",
@@ -216,9 +234,9 @@ fn validate_sysctls(errors: &mut ErrorList, spec: &Value, context: &Value, path:
     }
 }
 
-/// A hand-written matcher for the regex [`SYSCTL`].
+/// A hand-written matcher for the regex [`SYSCTL_PATTERN`].
 fn is_sysctl(name: &str) -> bool {
-    name.len() <= MAX_SYSCTL && name.split(['.', '/']).all(formats::is_label_with_underscores)
+    name.len() <= MAX_SYSCTL_LENGTH && name.split(['.', '/']).all(formats::is_label_with_underscores)
 }
 
 /// Returns a sysctl name with dots as separators.
@@ -244,23 +262,10 @@ enum SysctlNamespace {
 }
 
 fn sysctl_namespace(name: &str) -> Option<SysctlNamespace> {
-    const IPC: [&str; 10] = [
-        "kernel.sem",
-        "kernel.shmall",
-        "kernel.shmmax",
-        "kernel.shmmni",
-        "kernel.shm_rmid_forced",
-        "kernel.shm",
-        "kernel.msgmax",
-        "kernel.msgmnb",
-        "kernel.msgmni",
-        "kernel.msg",
-    ];
-
     let name = normalize_sysctl(name);
     if name.starts_with("net.") {
         Some(SysctlNamespace::Network)
-    } else if IPC.contains(&name.as_str()) || name.starts_with("fs.mqueue.") {
+    } else if IPC_SYSCTLS.contains(&name.as_str()) || name.starts_with("fs.mqueue.") {
         Some(SysctlNamespace::Ipc)
     } else {
         None
@@ -276,6 +281,8 @@ pub(super) fn validate_host_users(errors: &mut ErrorList, spec: &Value, path: &F
     if is_true(spec, "hostNetwork") {
         errors.add(FieldError::forbidden(path.child("hostNetwork"), detail));
     }
+
+    // Upstream reports these two under the names of their Go fields, with a capital `H`.
     if is_true(spec, "hostPID") {
         errors.add(FieldError::forbidden(path.child("HostPID"), detail));
     }

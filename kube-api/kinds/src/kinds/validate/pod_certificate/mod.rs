@@ -9,6 +9,7 @@ use kube_api_schema::field::FieldError;
 use p521::ecdsa::signature::Verifier;
 use serde_json::Value;
 use x509_parser::certification_request::X509CertificationRequest;
+use x509_parser::error::X509Error;
 use x509_parser::oid_registry::{OID_EC_P256, OID_NIST_EC_P384, OID_NIST_EC_P521, OID_SIG_ED25519};
 use x509_parser::prelude::FromDer;
 use x509_parser::public_key::PublicKey;
@@ -83,6 +84,7 @@ fn validate_max_expiration(errors: &mut ErrorList, holder: &Value, path: &FieldP
     );
 }
 
+/// Decodes `stubPKCS10Request`. Invalid base64 gives no bytes, which then fail to parse as a CSR.
 fn decode_stub_csr(spec: &Value) -> Vec<u8> {
     STANDARD.decode(text(spec, "stubPKCS10Request")).unwrap_or_default()
 }
@@ -104,16 +106,19 @@ fn validate_stub_csr(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>)
 #[derive(Debug, thiserror::Error)]
 enum StubCsrError {
     #[error("must be a valid PKCS#10 CSR")]
-    Malformed,
+    Malformed(#[source] X509Error),
     #[error("the key must be RSA of 3072 or 4096 bits, ECDSA on P-256, P-384 or P-521, or Ed25519")]
     UnsupportedKey,
     #[error("invalid signature")]
-    InvalidSignature,
+    InvalidSignature(#[source] X509Error),
+    #[error("invalid signature")]
+    InvalidP521Signature(#[source] p521::ecdsa::signature::Error),
 }
 
 /// Verifies the key type and the signature of a CSR in DER.
 fn verify_stub_csr(der: &[u8]) -> Result<(), StubCsrError> {
-    let (_, request) = X509CertificationRequest::from_der(der).map_err(|_| StubCsrError::Malformed)?;
+    let (_, request) =
+        X509CertificationRequest::from_der(der).map_err(|error| StubCsrError::Malformed(error.into()))?;
     let key = &request.certification_request_info.subject_pki;
     let curve = key.algorithm.parameters.as_ref().and_then(|parameters| parameters.as_oid().ok());
 
@@ -125,7 +130,7 @@ fn verify_stub_csr(der: &[u8]) -> Result<(), StubCsrError> {
         }
         // `x509_parser` verifies with ring, which lacks P-521.
         Ok(PublicKey::EC(point)) if curve == Some(OID_NIST_EC_P521) => {
-            return verify_p521_signature(&request, point.data()).map_err(|_| StubCsrError::InvalidSignature);
+            return verify_p521_signature(&request, point.data()).map_err(StubCsrError::InvalidP521Signature);
         }
         Ok(PublicKey::EC(_)) => curve.is_some_and(|curve| [OID_EC_P256, OID_NIST_EC_P384].contains(&curve)),
         _ => key.algorithm.algorithm == OID_SIG_ED25519,
@@ -133,7 +138,7 @@ fn verify_stub_csr(der: &[u8]) -> Result<(), StubCsrError> {
     if !is_supported {
         return Err(StubCsrError::UnsupportedKey);
     }
-    request.verify_signature().map_err(|_| StubCsrError::InvalidSignature)
+    request.verify_signature().map_err(StubCsrError::InvalidSignature)
 }
 
 fn verify_p521_signature(
