@@ -224,7 +224,7 @@ impl SummaryInputs {
                 && let Some(volume) = find_volume(api_pod, name)
             {
                 claim = claim_name(api_pod, volume)
-                    .map(|(name, _)| PvcReference { name, namespace: pod.pod_ref.namespace.clone() });
+                    .map(|name| PvcReference { name, namespace: pod.pod_ref.namespace.clone() });
                 if is_ephemeral_storage(volume) {
                     ephemeral = ephemeral + *content;
                 }

@@ -9,10 +9,10 @@ use k8s_openapi::api::core::v1::{LocalVolumeSource, NFSVolumeSource, Pod, Volume
 use kube::ResourceExt;
 
 use super::MountError;
-use super::claim::{BoundClaim, claim_name, get_bound_claim, writes_to_claim};
+use super::claim::{BoundClaim, claim_name, get_bound_claim, is_read_only_claim, writes_to_claim};
 use super::filesystem::{self, with_option};
 use super::fs_group::{FsGroup, warn_while_slow};
-use super::manager::{VolumeManager, VolumeSetupResult, VolumeWriteAccess, io};
+use super::manager::{VolumeEvent, VolumeManager, VolumeSetupResult, VolumeWriteAccess, io};
 use super::{PodDirs, TrackedVolume, capacity_bytes, dir_names, host};
 use crate::{
     Error, Result,
@@ -115,7 +115,7 @@ impl VolumeManager {
             events: self.events.as_ref(),
         };
 
-        if let Some((claim, read_only)) = claim_name(pod, volume) {
+        if let Some(claim) = claim_name(pod, volume) {
             let fetched = get_bound_claim(&self.client, pod, &claim, volume.ephemeral.is_some()).await;
             let bound = BoundClaim::resolve(dirs, &claim, fetched).await?;
             bound.check_mode(pod, &volume.name)?;
@@ -124,6 +124,7 @@ impl VolumeManager {
             }
             self.reserve_exclusive(pod, &bound, dirs).await?;
 
+            let read_only = is_read_only_claim(volume);
             let pod_volume = pod_volume.with_read_only(Some(read_only)).named_after(volume, &bound).await?;
             return self.set_up_claim(pod_volume, bound).await;
         }
@@ -158,7 +159,7 @@ impl VolumeManager {
         match bound.record(dirs).await {
             Ok(is_first) if is_first && setup.is_block => {
                 let message = format!("MapVolume.MapPodDevice succeeded for volume {name:?}");
-                setup.events.push((Level::Normal, "SuccessfulMountVolume", message));
+                setup.events.push(VolumeEvent::normal("SuccessfulMountVolume", message));
             }
             Ok(_) => {}
             Err(error) => tracing::warn!(volume = name, %error, "failed to record a volume, using it anyway"),
@@ -221,10 +222,7 @@ impl VolumeManager {
         }
 
         if bound.is_block() {
-            return Err(MountError::Map(format!(
-                "MapPodDevice failed for volume {:?} : path {:?} is not a block device",
-                bound.name, source.path
-            )));
+            return Err(MountError::NotBlockDevice { volume: bound.name.clone(), path: source.path.clone() });
         }
         self.track_local_dir(&pod_volume, &path, bound).await?;
         let setup = mount_local_dir(pod_volume, path, bound.mount_options()).await?;
@@ -334,7 +332,7 @@ async fn apply_host_path_options(
             "hostPath volume {:?} ignores the mount options {ignored:?}: use a local volume",
             bound.name
         );
-        setup.events.push((Level::Warning, "UnsupportedMountOption", message));
+        setup.events.push(VolumeEvent::warning("UnsupportedMountOption", message));
     }
     Ok(setup)
 }

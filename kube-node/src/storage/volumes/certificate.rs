@@ -4,6 +4,7 @@
 //! Private keys exist only in memory and in the volume, so a restarted kubelet requests new certificates.
 
 mod key;
+mod request;
 mod rsa;
 
 use std::{collections::HashMap, time::Duration};
@@ -11,12 +12,12 @@ use std::{collections::HashMap, time::Duration};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{Node, Pod, PodCertificateProjection, ServiceAccount};
-use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, PostParams};
+use kube::api::{Api, DynamicObject, PostParams};
 use kube::{Client, ResourceExt};
 use parking_lot::Mutex;
-use serde_json::{Value, json};
 
 use self::key::GeneratedKey;
+use self::request::{ConditionType, RequestSpec, RequestStatus};
 use super::trust_bundle::{certificates, pem};
 use crate::{
     Clock, Error, Result,
@@ -59,27 +60,23 @@ impl std::fmt::Debug for PodCertificateCredential {
 
 #[derive(Clone, Default)]
 struct PodCertificateState {
+    /// The latest credential, which stays in use during its renewal.
     issued: Option<PodCertificateCredential>,
-    /// The key of a request that could not be created. The retry reuses it, because an RSA key takes about a
-    /// second of CPU.
-    unused_key: Option<GeneratedKey>,
-    pending: Option<PendingRequest>,
-    denial: Option<Denial>,
+    request: RequestState,
 }
 
-/// A PodCertificateRequest that its signer has not answered yet.
-#[derive(Clone)]
-struct PendingRequest {
-    name: String,
-    /// The private key, in PEM.
-    key: String,
-}
-
-/// The outcome of a request that was denied or has failed.
-#[derive(Clone)]
-struct Denial {
-    description: String,
-    retry_at: Timestamp,
+/// The progress of the request for a projection's next certificate.
+#[derive(Clone, Default)]
+enum RequestState {
+    #[default]
+    Idle,
+    /// The key exists, but its request has not been created. A retry reuses the key, because an RSA key takes
+    /// about a second of CPU.
+    KeyGenerated(GeneratedKey),
+    /// The signer has not answered the PodCertificateRequest `name` yet.
+    Pending { name: String, key_pem: String },
+    /// The request was denied or has failed.
+    Refused { description: String, retry_at: Timestamp },
 }
 
 /// Caches pod certificates, and requests a new one only when the cached one is due for renewal.
@@ -120,9 +117,9 @@ impl PodCertificateManager {
             tracing::warn!(pod = %pod_ref(pod), %error, "failed to renew a pod certificate, keeping the old one");
         }
 
-        let next_attempt = match state.denial {
-            Some(denial) => denial.retry_at,
-            None => self.clock.now() + RENEWAL_POLL_INTERVAL,
+        let next_attempt = match state.request {
+            RequestState::Refused { retry_at, .. } => retry_at,
+            _ => self.clock.now() + RENEWAL_POLL_INTERVAL,
         };
         Ok(PodCertificateCredential { renew_at: issued.renew_at.max(next_attempt), ..issued })
     }
@@ -135,36 +132,40 @@ impl PodCertificateManager {
         source: &PodCertificateProjection,
         state: &mut PodCertificateState,
     ) -> Result<()> {
-        state.denial.take_if(|denial| denial.retry_at <= self.clock.now());
+        let needs_request = match &state.request {
+            RequestState::Idle | RequestState::KeyGenerated(_) => true,
+            RequestState::Pending { .. } => false,
+            RequestState::Refused { retry_at, .. } => *retry_at <= self.clock.now(),
+        };
 
         let mut delays = LATER_POLL_DELAYS_MS;
-        if state.pending.is_none() && state.denial.is_none() {
+        if needs_request {
             let key = state.key_for_request(&source.key_type).await?;
             let name = self.create_request(pod, source, key.stub).await?;
-            state.pending = Some(PendingRequest { name, key: pem("PRIVATE KEY", &key.pkcs8) });
-            state.unused_key = None;
+            state.request = RequestState::Pending { name, key_pem: pem("PRIVATE KEY", &key.pkcs8) };
             delays = INITIAL_POLL_DELAYS_MS;
         }
 
         for delay in delays {
-            let Some(pending) = &state.pending else { break };
+            let RequestState::Pending { name, .. } = &state.request else { break };
             tokio::time::sleep(Duration::from_millis(*delay)).await;
-            match self.requests_api(pod).get_opt(&pending.name).await? {
-                Some(request) => state.apply_status(&request.data["status"], self.clock.now()),
+            let Some(object) = self.requests_api(pod).get_opt(name).await? else {
                 // The pending PodCertificateRequest was garbage collected.
-                None => state.pending = None,
-            }
+                state.request = RequestState::Idle;
+                break;
+            };
+            let status = RequestStatus::from_object(object).map_err(kube::Error::SerdeError)?;
+            state.apply_status(&status, self.clock.now());
         }
 
-        match &state.denial {
-            Some(denial) => Err(Error::Failed(denial.description.clone())),
-            None => Ok(()),
+        match &state.request {
+            RequestState::Refused { description, .. } => Err(Error::Failed(description.clone())),
+            _ => Ok(()),
         }
     }
 
     fn requests_api(&self, pod: &Pod) -> Api<DynamicObject> {
-        let kind = GroupVersionKind::gvk("certificates.k8s.io", "v1", "PodCertificateRequest");
-        Api::namespaced_with(self.client.clone(), &pod_ref(pod).namespace, &ApiResource::from_gvk(&kind))
+        Api::namespaced_with(self.client.clone(), &pod_ref(pod).namespace, &request::api_resource())
     }
 
     /// Creates a PodCertificateRequest, and returns its name.
@@ -183,26 +184,20 @@ impl PodCertificateManager {
         let accounts = Api::<ServiceAccount>::namespaced(self.client.clone(), &reference.namespace);
         let account_uid = accounts.get_metadata(account).await?.uid();
 
-        let owner = json!({"apiVersion": "v1", "kind": "Pod", "name": reference.name, "uid": reference.uid});
-        let request = json!({
-            "apiVersion": "certificates.k8s.io/v1",
-            "kind": "PodCertificateRequest",
-            "metadata": {"generateName": "req-", "ownerReferences": [owner]},
-            "spec": {
-                "signerName": source.signer_name,
-                "podName": reference.name,
-                "podUID": reference.uid,
-                "serviceAccountName": account,
-                "serviceAccountUID": account_uid,
-                "nodeName": node,
-                "nodeUID": node_uid,
-                "maxExpirationSeconds": source.max_expiration_seconds,
-                "stubPKCS10Request": ByteString(stub),
-                "unverifiedUserAnnotations": source.user_annotations,
-            },
-        });
-        let request = serde_json::from_value(request).map_err(kube::Error::SerdeError)?;
-        Ok(self.requests_api(pod).create(&PostParams::default(), &request).await?.name_any())
+        let request_spec = RequestSpec {
+            signer_name: &source.signer_name,
+            pod_name: &reference.name,
+            pod_uid: &reference.uid,
+            service_account_name: account,
+            service_account_uid: account_uid,
+            node_name: node,
+            node_uid,
+            max_expiration_seconds: source.max_expiration_seconds,
+            stub_pkcs10_request: ByteString(stub),
+            unverified_user_annotations: source.user_annotations.as_ref(),
+        };
+        let object = request_spec.into_object().map_err(kube::Error::SerdeError)?;
+        Ok(self.requests_api(pod).create(&PostParams::default(), &object).await?.name_any())
     }
 
     /// Drops the cached credentials of a pod.
@@ -212,44 +207,38 @@ impl PodCertificateManager {
 }
 
 impl PodCertificateState {
-    /// Returns the unused key, which is generated if there is none.
+    /// Returns the key for a new request, which is generated unless an earlier attempt has left one.
     async fn key_for_request(&mut self, key_type: &str) -> Result<GeneratedKey> {
-        if let Some(key) = &self.unused_key {
+        if let RequestState::KeyGenerated(key) = &self.request {
             return Ok(key.clone());
         }
 
+        // An expired refusal must not outlast a failure to generate the key.
+        self.request = RequestState::Idle;
         let key_type = key_type.to_owned();
         let key = blocking(move || key::generate(&key_type)).await?;
-        self.unused_key = Some(key.clone());
+        self.request = RequestState::KeyGenerated(key.clone());
         Ok(key)
     }
 
     /// Updates a `podCertificate` projection's state from the status of its pending PodCertificateRequest.
-    fn apply_status(&mut self, status: &Value, now: Timestamp) {
-        let Some(condition) = terminal_condition(status) else { return };
-        let Some(PendingRequest { name, key }) = self.pending.take() else { return };
+    fn apply_status(&mut self, status: &RequestStatus, now: Timestamp) {
+        let Some(condition) = status.terminal_condition() else { return };
+        let RequestState::Pending { name, key_pem } = &self.request else { return };
 
-        let outcome = condition["type"].as_str().unwrap_or_default();
-        if outcome == "Issued" {
-            let chain = certificates(status["certificateChain"].as_str().unwrap_or_default()).collect();
-            let refresh_at = status["beginRefreshAt"].as_str().and_then(|time| time.parse().ok());
-            let renew_at = refresh_at.unwrap_or(now + RETRY_DELAY);
-            self.issued = Some(PodCertificateCredential { key, chain, renew_at });
+        let outcome = condition.type_;
+        if outcome == ConditionType::Issued {
+            let chain = certificates(status.certificate_chain.as_deref().unwrap_or_default()).collect();
+            let renew_at = status.begin_refresh_at.unwrap_or(now + RETRY_DELAY);
+            self.issued = Some(PodCertificateCredential { key: key_pem.clone(), chain, renew_at });
+            self.request = RequestState::Idle;
             return;
         }
 
-        let reason = condition["reason"].as_str().unwrap_or_default();
-        let message = condition["message"].as_str().unwrap_or_default();
+        let reason = condition.reason.as_deref().unwrap_or_default();
+        let message = condition.message.as_deref().unwrap_or_default();
         let description =
-            format!("PodCertificateRequest {name} is {outcome}: reason={reason:?} message={message:?}");
-        self.denial = Some(Denial { description, retry_at: now + RETRY_DELAY });
+            format!("PodCertificateRequest {name} is {outcome:?}: reason={reason:?} message={message:?}");
+        self.request = RequestState::Refused { description, retry_at: now + RETRY_DELAY };
     }
-}
-
-/// Returns the condition with which the signer has answered a request.
-fn terminal_condition(status: &Value) -> Option<&Value> {
-    let conditions = status["conditions"].as_array()?;
-    conditions
-        .iter()
-        .find(|condition| matches!(condition["type"].as_str(), Some("Issued" | "Denied" | "Failed")))
 }

@@ -98,9 +98,7 @@ impl BoundClaim {
         let Some(required) = required else { return Ok(()) };
         let object = Api::<Node>::all(client.clone()).get(node).await?;
         if !required.node_selector_terms.iter().any(|term| matches_term(term, node, object.labels())) {
-            return Err(MountError::Mount(format!(
-                "NodeAffinity check failed for volume {name:?} : no matching NodeSelectorTerms"
-            )));
+            return Err(MountError::NodeAffinity { volume: name.clone() });
         }
         Ok(())
     }
@@ -142,19 +140,25 @@ impl BoundClaim {
     }
 }
 
-/// Returns the name of the PVC behind a volume, if any, and whether the pod uses it read-only.
-pub(crate) fn claim_name(pod: &Pod, volume: &Volume) -> Option<(String, bool)> {
+/// Returns the name of the PVC behind a volume, if any.
+pub(crate) fn claim_name(pod: &Pod, volume: &Volume) -> Option<String> {
     match (&volume.persistent_volume_claim, &volume.ephemeral) {
-        (Some(claim), _) => Some((claim.claim_name.clone(), claim.read_only.unwrap_or_default())),
-        (None, Some(_)) => Some((format!("{}-{}", pod_ref(pod).name, volume.name), false)),
+        (Some(claim), _) => Some(claim.claim_name.clone()),
+        (None, Some(_)) => Some(format!("{}-{}", pod_ref(pod).name, volume.name)),
         (None, None) => None,
     }
+}
+
+/// Returns whether a volume refers to a PVC with `readOnly` set.
+pub(super) fn is_read_only_claim(volume: &Volume) -> bool {
+    volume.persistent_volume_claim.as_ref().is_some_and(|claim| claim.read_only == Some(true))
 }
 
 /// Returns whether a container of the pod can write to the PVC `claim`.
 pub(crate) fn writes_to_claim(pod: &Pod, claim: &str) -> bool {
     declared_volumes(pod).any(|volume| {
-        claim_name(pod, volume).is_some_and(|(name, read_only)| name == claim && !read_only)
+        claim_name(pod, volume).is_some_and(|name| name == claim)
+            && !is_read_only_claim(volume)
             && container_references(pod).any(|references| references.writes_to(&volume.name))
     })
 }

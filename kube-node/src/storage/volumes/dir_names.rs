@@ -47,10 +47,10 @@ pub(super) fn for_claim(pod: &Pod, volume: &Volume, pv: &str) -> String {
     let is_inline_name =
         declared_volumes(pod).any(|other| other.name == pv && (other.csi.is_some() || other.nfs.is_some()));
 
-    let claim = claim_name(pod, volume).map(|(name, _)| name);
+    let claim = claim_name(pod, volume);
     let repeats_claim = declared_volumes(pod)
         .take_while(|other| other.name != volume.name)
-        .any(|earlier| claim_name(pod, earlier).map(|(name, _)| name) == claim);
+        .any(|earlier| claim_name(pod, earlier) == claim);
 
     if is_inline_name || repeats_claim { format!("_{}", volume.name) } else { pv.to_owned() }
 }

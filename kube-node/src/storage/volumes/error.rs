@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::Volume;
 use super::volume_limit::is_attachment_limit_exceeded;
 use crate::Error;
 
-/// The error of a mount. Its message is that of upstream's event.
+/// The error of a mount. Its message is that of upstream's event, which includes the cause.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MountError {
     /// The node cannot attach more volumes. The pod is rejected, so that its controller replaces it on
@@ -16,26 +16,46 @@ pub(crate) enum MountError {
     /// is expensive to find out, and unlikely to change soon.
     #[error(transparent)]
     TooLarge(Error),
-    /// A step failed for a filesystem volume. The text names the step and the volume.
-    #[error("MountVolume.{0}")]
-    Mount(String),
-    /// A step failed for a raw block volume. The text names the step and the volume.
-    #[error("MapVolume.{0}")]
-    Map(String),
+    /// A step failed for a filesystem volume.
+    #[error("MountVolume.{} failed for volume {volume:?} : {cause}", .step.mount_name())]
+    Mount { step: SetupStep, volume: String, cause: Error },
+    /// A step failed for a raw block volume.
+    #[error("MapVolume.{} failed for volume {volume:?} : {cause}", .step.map_name())]
+    Map { step: SetupStep, volume: String, cause: Error },
+    /// The service account token of a projected volume could not be fetched.
+    #[error("MountVolume.SetUp failed for volume {volume:?} : failed to fetch token: {cause}")]
+    Token { volume: String, cause: Error },
+    /// The PV's node affinity excludes this node.
+    #[error("MountVolume.NodeAffinity check failed for volume {volume:?} : no matching NodeSelectorTerms")]
+    NodeAffinity { volume: String },
+    /// The path of a `local` raw block volume is not a block device.
+    #[error("MapVolume.MapPodDevice failed for volume {volume:?} : path {path:?} is not a block device")]
+    NotBlockDevice { volume: String, path: String },
     /// An error that names no step.
     #[error(transparent)]
     Other(Error),
 }
 
+/// A step in setting up a volume, which the event for a failure names.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum SetupStep {
+    Attach,
+    Stage,
+    Publish,
+}
+
 impl MountError {
     pub(crate) fn event_reason(&self) -> &'static str {
-        if matches!(self, Self::Map(_)) { "FailedMapVolume" } else { "FailedMount" }
+        match self {
+            Self::Map { .. } | Self::NotBlockDevice { .. } => "FailedMapVolume",
+            _ => "FailedMount",
+        }
     }
 
     /// Attributes an error that names no step to the setup of `volume`.
     pub(super) fn for_volume(self, volume: &Volume) -> Self {
-        let Self::Other(error) = self else { return self };
-        Self::Mount(format!("SetUp failed for volume {:?} : {error}", volume.name))
+        let Self::Other(cause) = self else { return self };
+        Self::Mount { step: SetupStep::Publish, volume: volume.name.clone(), cause }
     }
 }
 
@@ -48,5 +68,25 @@ impl From<Error> for MountError {
 impl From<kube::Error> for MountError {
     fn from(error: kube::Error) -> Self {
         Self::Other(error.into())
+    }
+}
+
+impl SetupStep {
+    /// Returns upstream's name for this step of a filesystem volume.
+    fn mount_name(self) -> &'static str {
+        match self {
+            Self::Attach => "WaitForAttach",
+            Self::Stage => "MountDevice",
+            Self::Publish => "SetUp",
+        }
+    }
+
+    /// Returns upstream's name for this step of a raw block volume.
+    fn map_name(self) -> &'static str {
+        match self {
+            Self::Attach => "WaitForAttach",
+            Self::Stage => "SetUpDevice",
+            Self::Publish => "MapPodDevice",
+        }
     }
 }

@@ -16,7 +16,6 @@ use crate::{
     Error, Result,
     pod::quantity,
     seam::{AccessMode, ExpandVolume, PublishVolume},
-    state::events::Level,
 };
 
 /// The PVC conditions that a volume expansion sets.
@@ -28,7 +27,7 @@ impl VolumeSetupResult {
         let is_expandable = bound.spec.csi.is_some() || bound.spec.local.is_some();
         if is_expandable && self.volume.writer == VolumeWriteAccess::ReadOnly && has_grown(bound) {
             let message = format!("volume {:?} cannot be expanded through a read-only mount", bound.name);
-            self.add_pod_and_claim_event(bound, (Level::Warning, "FileSystemResizeFailed", message));
+            self.add_pod_and_claim_event(bound, VolumeEvent::warning("FileSystemResizeFailed", message));
         }
     }
 
@@ -101,11 +100,14 @@ impl VolumeManager {
         match result {
             Ok(()) => {
                 let message = format!("MountVolume.NodeExpandVolume succeeded for volume {volume:?} {node}");
-                setup.add_pod_and_claim_event(bound, (Level::Normal, "FileSystemResizeSuccessful", message));
+                setup.add_pod_and_claim_event(
+                    bound,
+                    VolumeEvent::normal("FileSystemResizeSuccessful", message),
+                );
             }
             Err(error) => {
                 let message = format!("MountVolume.NodeExpandVolume failed for volume {volume:?} : {error}");
-                setup.events.push((Level::Warning, "VolumeResizeFailed", message));
+                setup.events.push(VolumeEvent::warning("VolumeResizeFailed", message));
             }
         }
     }

@@ -85,8 +85,23 @@ pub(crate) struct MountedVolumes {
     pub(crate) gids: Vec<i64>,
 }
 
-/// A pod event: its type, reason and message.
-pub(crate) type VolumeEvent = (Level, &'static str, String);
+/// An event about a volume, to be recorded for a pod or a PVC.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct VolumeEvent {
+    pub(crate) level: Level,
+    pub(crate) reason: &'static str,
+    pub(crate) message: String,
+}
+
+impl VolumeEvent {
+    pub(super) fn normal(reason: &'static str, message: String) -> Self {
+        Self { level: Level::Normal, reason, message }
+    }
+
+    pub(super) fn warning(reason: &'static str, message: String) -> Self {
+        Self { level: Level::Warning, reason, message }
+    }
+}
 
 /// The result of setting up one volume, which is merged into [`MountedVolumes`].
 pub(super) struct VolumeSetupResult {

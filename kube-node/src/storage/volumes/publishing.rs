@@ -7,10 +7,10 @@ use k8s_openapi::api::storage::v1::CSIDriver;
 use kube::Api;
 use kube_node_host::{kernel, mount_table};
 
-use super::MountError;
 use super::backed::VolumeSetupContext;
 use super::claim::BoundClaim;
-use super::manager::{VolumeManager, VolumeSetupResult};
+use super::error::{MountError, SetupStep};
+use super::manager::{VolumeEvent, VolumeManager, VolumeSetupResult};
 use super::plugins::StorageDriver;
 use super::policy::{CsiDriverPolicy, access_mode};
 use super::selinux::has_context_option;
@@ -20,20 +20,11 @@ use crate::{
     host::blocking::blocking,
     pod::spec::pod_ref,
     seam::{AccessMode, PublishVolume, StageVolume, VolumeRef},
-    state::events::Level,
 };
 
 /// The resync interval for volumes that can be expanded or require republishing. Polling is needed because a
 /// node is not allowed to watch PVCs.
 pub(super) const RESYNC_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
-
-/// A step in setting up a CSI volume, which the event for a failure names.
-#[derive(Clone, Copy)]
-enum SetupStep {
-    Attach,
-    Stage,
-    Publish,
-}
 
 /// A CSI volume to set up for a pod.
 pub(super) struct CsiPodVolume<'a> {
@@ -55,19 +46,13 @@ impl CsiPodVolume<'_> {
     /// Returns a function that wraps an error in upstream's event message for `step`.
     fn step_error(&self, step: SetupStep) -> impl Fn(Error) -> MountError {
         let is_block = self.bound.is_some_and(BoundClaim::is_block);
-        let step = match step {
-            SetupStep::Attach => "WaitForAttach",
-            SetupStep::Stage if is_block => "SetUpDevice",
-            SetupStep::Stage => "MountDevice",
-            SetupStep::Publish if is_block => "MapPodDevice",
-            SetupStep::Publish => "SetUp",
-        };
-        let variant = if is_block { MountError::Map } else { MountError::Mount };
+        let volume = self.display_name();
 
         move |error| match MountError::from(error) {
-            MountError::Other(error) => {
-                variant(format!("{step} failed for volume {:?} : {error}", self.display_name()))
+            MountError::Other(cause) if is_block => {
+                MountError::Map { step, volume: volume.to_owned(), cause }
             }
+            MountError::Other(cause) => MountError::Mount { step, volume: volume.to_owned(), cause },
             error => error,
         }
     }
@@ -144,7 +129,7 @@ impl VolumeManager {
                 // The volume is published already, so a failure is only reported.
                 if let Err(error) = self.publish(&csi_volume, request.clone()).await {
                     let message = csi_volume.step_error(SetupStep::Publish)(error).to_string();
-                    setup.events.push((Level::Warning, "FailedMount", message));
+                    setup.events.push(VolumeEvent::warning("FailedMount", message));
                 }
                 request
             }

@@ -67,7 +67,7 @@ impl VolumeManager {
 
 fn uses_claim(pod: &Pod, bound: &BoundClaim) -> bool {
     let mut claims = used_volumes(pod).filter_map(|volume| claim_name(pod, volume));
-    claims.any(|(name, _)| Some(name) == bound.claim.metadata.name)
+    claims.any(|name| Some(name) == bound.claim.metadata.name)
 }
 
 fn is_exclusive(bound: &BoundClaim) -> bool {

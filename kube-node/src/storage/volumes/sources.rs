@@ -77,13 +77,8 @@ impl VolumeContentFetcher {
         for part in projections(volume) {
             let Some(source) = &part.service_account_token else { continue };
             let audience = source.audience.as_deref().unwrap_or_default();
-            let token =
-                self.tokens.token(pod, audience, source.expiration_seconds).await.map_err(|error| {
-                    let name = &volume.name;
-                    MountError::Mount(format!(
-                        "SetUp failed for volume {name:?} : failed to fetch token: {error}"
-                    ))
-                })?;
+            let token = self.tokens.token(pod, audience, source.expiration_seconds).await;
+            let token = token.map_err(|cause| MountError::Token { volume: volume.name.clone(), cause })?;
 
             if earliest.is_none_or(|time| token.renew_at < time) {
                 earliest = Some(token.renew_at);

@@ -23,11 +23,11 @@ pub(super) async fn mount(snapshot: &PodSnapshot) -> Result<MountedVolumes, Moun
 
     // The worker keeps the result for as long as the pod runs, so the events are taken out of it.
     let events = &snapshot.context.events;
-    for (claim, (level, reason, message)) in std::mem::take(&mut mounted.claim_events) {
-        events.send(claim, level, reason, message);
+    for (claim, event) in std::mem::take(&mut mounted.claim_events) {
+        events.send(claim, event.level, event.reason, event.message);
     }
-    for (level, reason, message) in std::mem::take(&mut mounted.events) {
-        events.pod(&snapshot.pod, None, level, reason, message);
+    for event in std::mem::take(&mut mounted.events) {
+        events.pod(&snapshot.pod, None, event.level, event.reason, event.message);
     }
     Ok(mounted)
 }

@@ -216,7 +216,7 @@ async fn csi_volume_expands_when_pvc_is_node_resize_pending() {
     node.api.put("persistentvolumeclaims", claim);
     let events = mount(volumes, &pod_with_pvc("a", "one")).await.unwrap().events;
     assert_eq!(
-        (events[0].1, driver.take().pop().unwrap().as_str()),
+        (events[0].reason, driver.take().pop().unwrap().as_str()),
         ("FileSystemResizeSuccessful", "expand 2048")
     );
     assert_eq!(
@@ -279,7 +279,7 @@ async fn csi_pv_enlarged_by_hand_is_expanded_unless_read_only() {
         let source = json!({"claimName": "one", "readOnly": read_only});
         let pod = pod(name, json!([{"name": "data", "persistentVolumeClaim": source}]));
         let (claim, event) = mount(volumes, &pod).await.unwrap().claim_events.remove(0);
-        assert_eq!((claim.name.as_deref(), event.1), (Some("one"), reason));
+        assert_eq!((claim.name.as_deref(), event.reason), (Some("one"), reason));
     }
 }
 
@@ -298,7 +298,7 @@ async fn csi_block_volume_is_linked_and_reported_as_mapped() {
     let mounted = mount(volumes, &pod).await.unwrap();
     let link = node.root().join("pods/uid-a/volumeDevices/kubernetes.io~csi/pv-one");
     assert_eq!(link.read_link().unwrap(), mounted.devices["data"].path);
-    assert_eq!(mounted.events[0].1, "SuccessfulMountVolume");
+    assert_eq!(mounted.events[0].reason, "SuccessfulMountVolume");
     assert!(mount(volumes, &pod).await.unwrap().events.is_empty());
 }
 

@@ -50,14 +50,14 @@ async fn as_root_local_volume_grows_with_its_device() {
     file.set_len(64 << 20).unwrap();
     run("losetup", &["--set-capacity", &device], &[]).await.unwrap();
     set_capacity("64Mi");
-    let (_, reason, message) = mount(&volumes, &pod).await.unwrap().events.remove(0);
+    let event = mount(&volumes, &pod).await.unwrap().events.remove(0);
     let status = node.api.get("persistentvolumeclaims", "default", "one").unwrap()["status"].take();
-    if reason == "FileSystemResizeSuccessful" {
+    if event.reason == "FileSystemResizeSuccessful" {
         assert!(blocks() > small && status["capacity"]["storage"] == "64Mi", "{status}");
         assert!(mount(&volumes, &pod).await.unwrap().events.is_empty());
     } else {
         // Growing a mounted ext4 needs `CAP_SYS_RESOURCE`, which a container may lack.
-        assert!(message.contains("Permission denied"), "{message}");
+        assert!(event.message.contains("Permission denied"), "{event:?}");
         assert!(
             status["conditions"][0]["type"] == "NodeResizeError" && status["capacity"]["storage"] == "32Mi"
         );
