@@ -28,7 +28,8 @@ struct PodAllocation {
 /// A resize that admission has not accepted yet.
 #[derive(Debug)]
 struct RefusedResize {
-    refusal: PendingResize,
+    /// `None` if the resize is only held back, and admission has not evaluated it yet.
+    refusal: Option<PendingResize>,
     /// When the resize was first refused.
     since: Timestamp,
 }
@@ -82,9 +83,19 @@ impl PodResourceAllocations {
         }
     }
 
-    /// Returns why the pod's resize is pending, if it is.
+    /// Returns why admission has refused the pod's resize, if it has.
     pub(super) fn refusal(&self, pod: &Pod) -> Option<PendingResize> {
-        self.pending(uid_of(pod)).map(|pending| pending.refusal.clone())
+        self.pending(uid_of(pod))?.refusal.clone()
+    }
+
+    /// Makes a resize pending without admission, unless it is pending already. `reported` is the refusal in
+    /// the pod's status.
+    pub(super) fn hold_resize(&mut self, pod: &Pod, reported: Option<PendingResize>, now: Timestamp) {
+        if let Some(allocation) = self.0.get_mut(uid_of(pod))
+            && allocation.pending.is_none()
+        {
+            allocation.pending = Some(RefusedResize { refusal: reported, since: now });
+        }
     }
 
     /// Records the admission decision for a resize, and returns whether the decision changed.
@@ -105,8 +116,8 @@ impl PodResourceAllocations {
         // A resize that is refused again keeps its place in the retry order.
         let previous = allocation.pending.as_ref();
         let since = previous.map_or(now, |previous| previous.since);
-        let has_changed = previous.is_none_or(|previous| previous.refusal != refusal);
-        allocation.pending = Some(RefusedResize { refusal, since });
+        let has_changed = previous.is_none_or(|previous| previous.refusal.as_ref() != Some(&refusal));
+        allocation.pending = Some(RefusedResize { refusal: Some(refusal), since });
         has_changed
     }
 

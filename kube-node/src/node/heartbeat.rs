@@ -85,6 +85,14 @@ struct ReportedStatus {
     digest: NodeDigest,
 }
 
+/// The status that a sync compares the current one with.
+enum PreviousStatus {
+    /// The status from the last sync, which the API server still holds.
+    Cached(ReportedStatus),
+    /// A status that has just been read from the API server.
+    Fetched(ReportedStatus),
+}
+
 fn send_if_changed<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
     if *sender.borrow() != value {
         sender.send_replace(value);
@@ -130,16 +138,16 @@ impl NodeStatusUpdater {
         Ok(self.nodes().patch(&self.config.node_name, &PatchParams::default(), &Patch::Merge(&patch)).await?)
     }
 
-    /// Returns the status to compare the current one with, and whether it was read from the API server. That is
-    /// the case at the start, and if the watch shows that another client has changed it.
-    async fn baseline(
+    /// Returns the status to compare the current one with. It is read from the API server at the start, and if
+    /// the watch shows that another client has changed it.
+    async fn previous_status(
         &self,
         reported: Option<ReportedStatus>,
         watched: Option<NodeDigest>,
-    ) -> Result<(ReportedStatus, bool)> {
+    ) -> Result<PreviousStatus> {
         let node = match reported {
             Some(reported) if watched.is_none_or(|digest| digest == reported.digest) => {
-                return Ok((reported, false));
+                return Ok(PreviousStatus::Cached(reported));
             }
             Some(reported) => {
                 let mut labels = object::labels(&self.config);
@@ -148,7 +156,7 @@ impl NodeStatusUpdater {
                 let node = self.with_timeout(self.ensure_labels(node, labels)).await?;
                 // The watch may only be lagging behind the last update.
                 if NodeDigest::of(&node) == reported.digest {
-                    return Ok((reported, false));
+                    return Ok(PreviousStatus::Cached(reported));
                 }
                 node
             }
@@ -160,7 +168,7 @@ impl NodeStatusUpdater {
         };
         self.events.set_node_uid(node.metadata.uid.clone());
         let digest = NodeDigest::of(&node);
-        Ok((ReportedStatus { status: node.status.unwrap_or_default(), digest }, true))
+        Ok(PreviousStatus::Fetched(ReportedStatus { status: node.status.unwrap_or_default(), digest }))
     }
 
     /// Syncs the Node status periodically, and at once when one of its inputs changes.
@@ -226,9 +234,13 @@ impl NodeStatusUpdater {
         watched: Option<NodeDigest>,
         last_report: &mut Instant,
     ) -> Result<bool> {
-        let (ReportedStatus { status: old, digest }, was_read) =
-            self.baseline(reported.take(), watched).await?;
-        let is_due = was_read || last_report.elapsed() >= self.config.status_report;
+        let (ReportedStatus { status: old, digest }, is_due) = match self
+            .previous_status(reported.take(), watched)
+            .await?
+        {
+            PreviousStatus::Cached(cached) => (cached, last_report.elapsed() >= self.config.status_report),
+            PreviousStatus::Fetched(fetched) => (fetched, true),
+        };
 
         // Read the generation before listing the volumes, so that one that comes into use meanwhile does not
         // count as reported. If the listing fails, none does.

@@ -64,8 +64,7 @@ impl PodDispatcher {
             }
         } else if self.listing.is_some() {
             // Keep the resize pending, since the node's free capacity is unknown until the pod list is complete.
-            let refusal = self.allocations.refusal(pod).unwrap_or_else(|| resize_decision_from_status(pod));
-            self.allocations.record_decision(pod, Some(refusal), self.context.clock.now());
+            self.allocations.hold_resize(pod, reported_refusal(pod), self.context.clock.now());
         } else {
             self.admit_resize(pod);
             // Shrinking one pod may free resources for other pending resizes.
@@ -86,8 +85,7 @@ impl PodDispatcher {
 
     /// Returns why a pod's resize is pending, if admission has already evaluated the resize.
     pub(super) fn pending_resize_reason(&self, pod: &Pod) -> Option<PendingResize> {
-        // Admission always gives a message. A refusal without one only holds a resize back during a pod list.
-        self.allocations.refusal(pod).filter(|refusal| !refusal.message.is_empty())
+        self.allocations.refusal(pod)
     }
 
     /// Sends a worker its pod with the allocated resources and the resize decision.
@@ -130,19 +128,16 @@ impl PodDispatcher {
     }
 }
 
-/// Restores the resize decision from the pod's `PodResizePending` condition. Defaults to `Deferred` with an
-/// empty message.
-fn resize_decision_from_status(pod: &Pod) -> PendingResize {
+/// Restores admission's refusal of a resize from the pod's `PodResizePending` condition.
+fn reported_refusal(pod: &Pod) -> Option<PendingResize> {
     use PendingResizeReason::{Deferred, Infeasible};
 
-    let conditions = pod.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default();
-    let Some(condition) = conditions.iter().find(|condition| condition.type_ == RESIZE_PENDING) else {
-        return PendingResize { reason: Deferred, message: String::new() };
-    };
+    let conditions = pod.status.as_ref()?.conditions.as_deref()?;
+    let condition = conditions.iter().find(|condition| condition.type_ == RESIZE_PENDING)?;
+    // Admission always gives a message, so a condition without one is not its decision.
+    let message = condition.message.clone().filter(|message| !message.is_empty())?;
 
     let is_infeasible = condition.reason.as_deref() == Some(Infeasible.as_str());
-    PendingResize {
-        reason: if is_infeasible { Infeasible } else { Deferred },
-        message: condition.message.clone().unwrap_or_default(),
-    }
+    let reason = if is_infeasible { Infeasible } else { Deferred };
+    Some(PendingResize { reason, message })
 }

@@ -160,10 +160,11 @@ impl HostStatsProvider {
     pub(in crate::agent) fn new(context: &PodWorkerContext, table: PodTable) -> Self {
         let config = Arc::clone(&context.config);
         let runtime = Arc::clone(&context.runtime);
-        let kubelet = Some((Arc::clone(&config), table.clone()));
+        let collector = StatsCollector::new(Arc::clone(&runtime), context.clock)
+            .with_kubelet(Arc::clone(&config), table.clone());
         Self {
             client: context.client.clone(),
-            collector: StatsCollector::new(Arc::clone(&runtime), context.clock, kubelet),
+            collector,
             config,
             runtime,
             table,

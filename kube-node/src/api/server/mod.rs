@@ -171,7 +171,7 @@ impl KubeletServer {
     /// information about containers that have not been created yet, whereas
     /// [`Kubelet::server`](crate::Kubelet::server) reports why they are waiting.
     pub fn new(runtime: Arc<dyn Runtime>, clock: Clock, allowed: AllowedClients) -> Self {
-        let stats = Arc::new(StatsCollector::new(Arc::clone(&runtime), clock, None));
+        let stats = Arc::new(StatsCollector::new(Arc::clone(&runtime), clock));
         Self {
             runtime,
             clock,
@@ -197,10 +197,10 @@ impl KubeletServer {
         plugins: StoragePlugins,
         local: Option<LocalVolumes>,
     ) -> Self {
-        let measured = Some((Arc::clone(&config), pods.clone()));
-        let stats = Arc::new(
-            StatsCollector::new(Arc::clone(&self.runtime), self.clock, measured).with_plugins(plugins),
-        );
+        let collector = StatsCollector::new(Arc::clone(&self.runtime), self.clock)
+            .with_kubelet(Arc::clone(&config), pods.clone())
+            .with_plugins(plugins);
+        let stats = Arc::new(collector);
         let reviewer = if config.webhook_auth {
             Some(auth::DelegatingAuth::new(client.clone(), config.node_name.clone()))
         } else {

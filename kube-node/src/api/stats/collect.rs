@@ -36,10 +36,16 @@ pub(crate) struct StatsCollector {
     runtime: Arc<dyn Runtime>,
     clock: Clock,
     since: Timestamp,
-    /// The kubelet's configuration and pods, if the collector belongs to a kubelet.
-    kubelet: Option<(Arc<Config>, PodTable)>,
+    /// `None` if the collector serves a runtime without a kubelet.
+    kubelet: Option<KubeletView>,
     caches: Mutex<Caches>,
     disks: Mutex<DiskUsageCache>,
+}
+
+/// The configuration and pods of the kubelet that a collector belongs to.
+struct KubeletView {
+    config: Arc<Config>,
+    table: PodTable,
 }
 
 /// The state that every collection updates.
@@ -58,13 +64,15 @@ struct HostStats {
 }
 
 impl StatsCollector {
-    pub(crate) fn new(
-        runtime: Arc<dyn Runtime>,
-        clock: Clock,
-        kubelet: Option<(Arc<Config>, PodTable)>,
-    ) -> Self {
+    pub(crate) fn new(runtime: Arc<dyn Runtime>, clock: Clock) -> Self {
         let since = clock.now();
-        Self { runtime, clock, since, kubelet, caches: Mutex::default(), disks: Mutex::default() }
+        Self { runtime, clock, since, kubelet: None, caches: Mutex::default(), disks: Mutex::default() }
+    }
+
+    /// Adds the stats that need a kubelet's configuration and pods, such as those of pod cgroups and volumes.
+    pub(crate) fn with_kubelet(mut self, config: Arc<Config>, table: PodTable) -> Self {
+        self.kubelet = Some(KubeletView { config, table });
+        self
     }
 
     /// Sets the storage plugins that are queried for volume stats.
@@ -101,11 +109,11 @@ impl StatsCollector {
             Some(_) => HostStats::default(),
         };
 
-        let pods = self.kubelet.as_ref().map_or_default(|(_, table)| table.matching(|_| true));
+        let pods = self.kubelet.as_ref().map_or_default(|kubelet| kubelet.table.matching(|_| true));
         let inputs = SummaryInputs {
             at: self.clock.now(),
             since: self.since,
-            node: self.kubelet.as_ref().map_or_default(|(config, _)| config.node_name.clone()),
+            node: self.kubelet.as_ref().map_or_default(|kubelet| kubelet.config.node_name.clone()),
             runtime_node_stats,
             proc_files: host.proc_files,
             containers,
@@ -124,7 +132,7 @@ impl StatsCollector {
 
     async fn disk_stats(&self) -> Result<DiskStats> {
         let images = self.runtime.images().usage().await?.images;
-        let Some((config, table)) = &self.kubelet else {
+        let Some(KubeletView { config, table }) = &self.kubelet else {
             return Ok(DiskStats { images, ..DiskStats::default() });
         };
         let disk = disk_usage::root_dir_fs(config).await?;
@@ -153,14 +161,14 @@ impl StatsCollector {
         scope: SummaryScope,
     ) -> Result<HostStats> {
         let (all_pods, mut queries) = match &self.kubelet {
-            Some((config, table)) => {
+            Some(KubeletView { config, table }) => {
                 (config.cgroup_path(KUBEPODS), cgroup_queries(config, table, containers))
             }
             None => (KUBEPODS.to_owned(), Vec::new()),
         };
         // Only a query with a default device reads the detailed counters, which CPU and memory do not need.
         let root_dir = match &self.kubelet {
-            Some((config, _)) if scope == SummaryScope::All => Some(config.root_dir.clone()),
+            Some(kubelet) if scope == SummaryScope::All => Some(kubelet.config.root_dir.clone()),
             _ => None,
         };
 

@@ -20,6 +20,9 @@ use crate::{
     seam::{NewVolume, NodeInfo, VolumeProvisioner},
 };
 
+/// The capacity reported for a directory, which has no size limit. In CSI, 0 means that the capacity is unknown.
+const DIRECTORY_CAPACITY: u64 = 0;
+
 /// Volumes on a node's own disk: a [`StoragePlugin`](crate::seam::StoragePlugin) and its [`VolumeProvisioner`].
 ///
 /// A volume is either a directory, which has no size limit, or an image: a preallocated file that is used
@@ -166,8 +169,26 @@ impl LocalVolumes {
     }
 }
 
-/// Returns the image size for a create request, or 0 for a directory volume.
-fn requested_size(volume: &NewVolume) -> Result<u64> {
+/// The kind of volume that a create request asks for.
+#[derive(Clone, Copy)]
+enum RequestedVolume {
+    Directory,
+    Image { bytes: u64 },
+}
+
+impl RequestedVolume {
+    /// Returns whether an existing volume with this [capacity](VolumeProvisioner::capacity) satisfies the
+    /// request. A directory cannot stand in for an image or the reverse.
+    fn is_satisfied_by(self, capacity: u64) -> bool {
+        match self {
+            Self::Directory => capacity == DIRECTORY_CAPACITY,
+            Self::Image { bytes } => capacity >= bytes,
+        }
+    }
+}
+
+/// Validates a create request, and chooses between a directory and an image.
+fn parse_request(volume: &NewVolume) -> Result<RequestedVolume> {
     for key in volume.parameters.keys() {
         if key != "sized" && !key.starts_with("csi.storage.k8s.io/") {
             return Err(Error::Invalid(format!("unknown parameter {key:?}")));
@@ -176,27 +197,24 @@ fn requested_size(volume: &NewVolume) -> Result<u64> {
 
     let is_sized = volume.bytes > 0 && volume.parameters.get("sized").is_none_or(|sized| sized != "false");
     if is_sized {
-        return image::round_up_size(volume.bytes);
+        return Ok(RequestedVolume::Image { bytes: image::round_up_size(volume.bytes)? });
     }
     if volume.block {
         return Err(Error::Invalid("a raw block volume needs a size".to_owned()));
     }
-    Ok(0)
+    Ok(RequestedVolume::Directory)
 }
 
 #[async_trait]
 impl VolumeProvisioner for LocalVolumes {
     async fn create(&self, volume: &NewVolume) -> Result<u64> {
         let name = &volume.name;
-        let bytes = requested_size(volume)?;
+        let requested = parse_request(volume)?;
         let _guard = self.locks.lock(name).await;
         match self.capacity(name).await {
+            // A repeated request succeeds.
+            Ok(existing) if requested.is_satisfied_by(existing) => return Ok(existing),
             Ok(existing) => {
-                // A repeated request succeeds, but a directory cannot stand in for an image or the reverse.
-                let is_same_kind = (existing == 0) == (bytes == 0);
-                if is_same_kind && existing >= bytes {
-                    return Ok(existing);
-                }
                 return Err(Error::Conflict(format!(
                     "volume {name:?} exists, with a size of {existing} bytes"
                 )));
@@ -205,10 +223,10 @@ impl VolumeProvisioner for LocalVolumes {
             Err(error) => return Err(error),
         }
 
-        if bytes == 0 {
+        let RequestedVolume::Image { bytes } = requested else {
             self.folders.make(name).await?;
-            return Ok(0);
-        }
+            return Ok(DIRECTORY_CAPACITY);
+        };
 
         self.folders.record(name).await?;
         let fs_type = if volume.block { None } else { Some(volume.fs_type.as_str()) };
@@ -235,7 +253,7 @@ impl VolumeProvisioner for LocalVolumes {
 
     async fn capacity(&self, name: &str) -> Result<u64> {
         Ok(match self.find(name).await? {
-            LocalVolumeBacking::Directory(_) => 0,
+            LocalVolumeBacking::Directory(_) => DIRECTORY_CAPACITY,
             LocalVolumeBacking::Image(_, bytes) => bytes,
         })
     }
