@@ -57,11 +57,7 @@ impl MetricsServer {
         outages.record(scrapes.buffer_unordered(self.config().parallel.max(1)).collect().await)
     }
 
-    async fn scrape_node(
-        &self,
-        client: &Client,
-        node: NodeOrPod,
-    ) -> (String, Result<MetricsBatch, ScrapeError>) {
+    async fn scrape_node(&self, client: &Client, node: NodeOrPod) -> NodeScrape {
         let name = node.metadata.name;
         let scraped =
             match tokio::time::timeout(self.config().timeout, source::scrape_kubelet(client, &name)).await {
@@ -69,8 +65,14 @@ impl MetricsServer {
                 Ok(Err(error)) => Err(ScrapeError::Request(error)),
                 Err(_) => Err(ScrapeError::Timeout),
             };
-        (name, scraped)
+        NodeScrape { name, scraped }
     }
+}
+
+/// The outcome of scraping one node.
+struct NodeScrape {
+    name: String,
+    scraped: Result<MetricsBatch, ScrapeError>,
 }
 
 #[derive(Default)]
@@ -82,13 +84,10 @@ struct ScrapeOutages {
 
 impl ScrapeOutages {
     /// Logs the outcomes of one round, and returns the successful ones.
-    fn record(
-        &mut self,
-        scrapes: Vec<(String, Result<MetricsBatch, ScrapeError>)>,
-    ) -> Vec<(String, MetricsBatch)> {
+    fn record(&mut self, scrapes: Vec<NodeScrape>) -> Vec<(String, MetricsBatch)> {
         let mut earlier = std::mem::take(&mut self.nodes);
         let mut batches = Vec::new();
-        for (name, scraped) in scrapes {
+        for NodeScrape { name, scraped } in scrapes {
             let mut outage = match (earlier.remove(&name), &scraped) {
                 (Some(outage), _) => outage,
                 (None, Ok(_)) => Outage::default(),

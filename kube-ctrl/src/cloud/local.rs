@@ -14,7 +14,7 @@ use ipnet::{IpAddrRange, IpNet, Ipv4AddrRange, Ipv6AddrRange};
 use k8s_openapi::api::core::v1::{LoadBalancerIngress, LoadBalancerStatus, Node, Service};
 use parking_lot::Mutex;
 use restrictions::unenforced_restriction;
-use sharing::{AddressUse, requested_ip, sharing_key};
+use sharing::{AddressUse, IpRequestError, SharingConflict, requested_ip, sharing_key};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -47,6 +47,21 @@ pub struct LocalBalancers {
     assigned: Arc<Mutex<Assignments>>,
 }
 
+/// A Service cannot get an IP. The text is the message of its Event.
+#[derive(Debug, thiserror::Error)]
+enum AllocationError<'a> {
+    #[error("the addresses of {range} are {family}, and the service is not")]
+    WrongFamily { range: &'a LoadBalancerIpPool, family: &'static str },
+    #[error(transparent)]
+    InvalidRequest(IpRequestError),
+    #[error("load balancer IP {requested} is not in {range}")]
+    OutOfRange { requested: &'a str, range: &'a LoadBalancerIpPool },
+    #[error("load balancer IP {requested} is in use: {conflict}")]
+    InUse { requested: &'a str, conflict: SharingConflict },
+    #[error("no free load balancer IP in {range}")]
+    Exhausted { range: &'a LoadBalancerIpPool },
+}
+
 /// Looks up the other Services that use an IP.
 struct AddressUsers<'a> {
     services: &'a Informer<Service>,
@@ -57,7 +72,7 @@ struct AddressUsers<'a> {
 
 impl AddressUsers<'_> {
     /// Returns the reason that `address` cannot be used in this way, if any.
-    fn conflict(&self, address: &IpAddr, desired: &AddressUse) -> Option<String> {
+    fn conflict(&self, address: &IpAddr, desired: &AddressUse) -> Option<SharingConflict> {
         for holder in self.assigned.holders(address) {
             if holder != self.own_uid
                 && let Some(assignment) = self.assigned.get(holder)
@@ -204,38 +219,39 @@ impl LocalBalancers {
             Err(reason)
                 if ingress_ips(service).any(|address| users.conflict(&address, &desired).is_some()) =>
             {
-                Err(CloudError::Revoked(reason))
+                Err(CloudError::Revoked(reason.to_string()))
             }
             Err(reason) => {
                 if ingress_ips(service).next().is_none() {
                     assigned.remove(own_uid);
                 }
-                Err(CloudError::Failed(reason))
+                Err(CloudError::Failed(reason.to_string()))
             }
         }
     }
 
     /// Chooses the IP that the Service requests, or else one that it has, one that it can share, or the first free one.
-    /// The error is the message of the Service's Event.
-    fn choose(
-        &self,
-        service: &Service,
+    fn choose<'a>(
+        &'a self,
+        service: &'a Service,
         current: impl Iterator<Item = IpAddr>,
         desired: &AddressUse,
         users: &AddressUsers<'_>,
-    ) -> Result<IpAddr, String> {
+    ) -> Result<IpAddr, AllocationError<'a>> {
         let range = &self.range;
         let family = if range.hosts().next().is_some_and(|ip| ip.is_ipv4()) { "IPv4" } else { "IPv6" };
         let families = service.spec.as_ref().and_then(|spec| spec.ip_families.as_ref());
         if families.is_some_and(|families| !families.iter().any(|known| known == family)) {
-            return Err(format!("the addresses of {range} are {family}, and the service is not"));
+            return Err(AllocationError::WrongFamily { range, family });
         }
 
-        if let Some(requested) = requested_ip(service)? {
-            let address = requested.parse().ok().filter(|address| range.contains(address));
-            let address = address.ok_or_else(|| format!("load balancer IP {requested} is not in {range}"))?;
-            if let Some(reason) = users.conflict(&address, desired) {
-                return Err(format!("load balancer IP {requested} is in use: {reason}"));
+        if let Some(requested) = requested_ip(service).map_err(AllocationError::InvalidRequest)? {
+            let address = match requested.parse::<IpAddr>() {
+                Ok(address) if range.contains(&address) => address,
+                _ => return Err(AllocationError::OutOfRange { requested, range }),
+            };
+            if let Some(conflict) = users.conflict(&address, desired) {
+                return Err(AllocationError::InUse { requested, conflict });
             }
             return Ok(address);
         }
@@ -247,7 +263,7 @@ impl LocalBalancers {
                 return Ok(address);
             }
         }
-        Err(format!("no free load balancer IP in {range}"))
+        Err(AllocationError::Exhausted { range })
     }
 }
 

@@ -28,7 +28,14 @@ pub(crate) struct EphemeralVolumeController {
 #[derive(Debug)]
 pub(crate) struct EphemeralVolumeReconcileInput {
     pod: Arc<Pod>,
-    claims: Vec<(Volume, Option<Arc<PersistentVolumeClaim>>)>,
+    volumes: Vec<EphemeralVolume>,
+}
+
+#[derive(Debug)]
+struct EphemeralVolume {
+    volume: Volume,
+    /// The cached PVC with the volume's name, which may belong to another pod.
+    claim: Option<Arc<PersistentVolumeClaim>>,
 }
 
 impl EphemeralVolumeController {
@@ -69,25 +76,26 @@ impl Reconcile for EphemeralVolumeController {
             return Ok(None);
         }
 
-        let mut claims = Vec::new();
+        let mut volumes = Vec::new();
         for volume in pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()) {
             if volume.ephemeral.is_some() {
                 let claim = self.claims.get(&Key::new(&key.namespace, claim_name(&pod, volume)));
-                claims.push((volume.clone(), claim));
+                volumes.push(EphemeralVolume { volume: volume.clone(), claim });
             }
         }
 
         // The garbage collector deletes a PVC whose pod is gone, so a stale cache would have it recreated in a loop.
-        if claims.iter().any(|(_, claim)| claim.is_none()) && !is_live(&self.informers, pod.as_ref()).await? {
+        let lacks_claim = volumes.iter().any(|volume| volume.claim.is_none());
+        if lacks_claim && !is_live(&self.informers, pod.as_ref()).await? {
             return Ok(None);
         }
-        Ok(Some(EphemeralVolumeReconcileInput { pod, claims }))
+        Ok(Some(EphemeralVolumeReconcileInput { pod, volumes }))
     }
 
     fn plan(&self, view: &EphemeralVolumeReconcileInput, _: Timestamp) -> Plan {
-        Plan::of(
-            view.claims.iter().filter_map(|(volume, claim)| plan_volume(&view.pod, volume, claim)).collect(),
-        )
+        let actions =
+            view.volumes.iter().filter_map(|entry| plan_volume(&view.pod, &entry.volume, &entry.claim));
+        Plan::of(actions.collect())
     }
 
     fn count(

@@ -16,11 +16,11 @@ fn view(owner: Option<&str>) -> EphemeralVolumeReconcileInput {
         Arc::new(serde_json::from_value(claim).unwrap())
     });
     let volume = pod.spec.as_ref().unwrap().volumes.as_ref().unwrap()[0].clone();
-    EphemeralVolumeReconcileInput { pod: Arc::new(pod), claims: vec![(volume, claim)] }
+    EphemeralVolumeReconcileInput { pod: Arc::new(pod), volumes: vec![EphemeralVolume { volume, claim }] }
 }
 
 fn actions(view: &EphemeralVolumeReconcileInput) -> Vec<Action> {
-    view.claims.iter().filter_map(|(volume, claim)| plan_volume(&view.pod, volume, claim)).collect()
+    view.volumes.iter().filter_map(|entry| plan_volume(&view.pod, &entry.volume, &entry.claim)).collect()
 }
 
 #[test]

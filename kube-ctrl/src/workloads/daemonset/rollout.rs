@@ -19,6 +19,12 @@ struct OldAndNewDaemonPods<'a> {
     old: Option<&'a Arc<Pod>>,
 }
 
+struct PodsPerNode<'a> {
+    pairs: Vec<OldAndNewDaemonPods<'a>>,
+    /// The number of nodes left out of `pairs` because they have several new or several old pods.
+    ambiguous: usize,
+}
+
 impl DaemonSetPlanner<'_> {
     /// Plans the next step of a rolling update.
     pub(super) fn rolling_update(&self) -> DaemonPodChanges {
@@ -66,9 +72,8 @@ impl DaemonSetPlanner<'_> {
         if limit == 0 && self.max_surge(nodes) == 0 { 1 } else { limit }
     }
 
-    /// Returns the new and old pod of each node that has pods, and the number of nodes left out because they
-    /// have several new or several old pods.
-    fn pods_per_node(&self) -> (Vec<OldAndNewDaemonPods<'_>>, usize) {
+    /// Returns the new and old pod of each node that has pods.
+    fn pods_per_node(&self) -> PodsPerNode<'_> {
         let mut pairs = Vec::new();
         let mut ambiguous = 0;
 
@@ -85,12 +90,12 @@ impl DaemonSetPlanner<'_> {
                 });
             }
         }
-        (pairs, ambiguous)
+        PodsPerNode { pairs, ambiguous }
     }
 
     /// Deletes old pods within `maxUnavailable`. A later reconcile creates their replacements.
     fn roll_without_surge(&self, desired: usize) -> DaemonPodChanges {
-        let (pairs, ambiguous) = self.pods_per_node();
+        let PodsPerNode { pairs, ambiguous } = self.pods_per_node();
         let without_pod = self
             .nodes
             .iter()
@@ -123,7 +128,7 @@ impl DaemonSetPlanner<'_> {
     /// Creates new pods next to the old pods within `maxSurge`, and deletes each old pod once its replacement is
     /// available.
     fn roll_with_surge(&self, desired: usize, max_surge: usize) -> DaemonPodChanges {
-        let (pairs, ambiguous) = self.pods_per_node();
+        let PodsPerNode { pairs, ambiguous } = self.pods_per_node();
         let mut changes = DaemonPodChanges::default();
         let mut surging = ambiguous;
         let mut available: usize = 0;
