@@ -6,16 +6,24 @@ use bytes::Bytes;
 use futures::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, FutureExt, Stream, StreamExt, stream};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
-use serde_json::{Value, json};
+use serde::Serialize;
 use tokio::sync::mpsc;
 
-use crate::body::Body;
+use crate::body::{Body, to_json};
 use crate::error::Result;
 
 /// The heartbeat interval. The page treats two missed heartbeats as a lost connection.
 const HEARTBEAT: Duration = Duration::from_secs(10);
 /// The number of messages that are queued for a slow browser before the sender waits.
 const QUEUE_LENGTH: usize = 4;
+
+/// The last message of a stream.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Outcome {
+    Ended { end: bool },
+    Failed { error: String, code: u16 },
+}
 
 /// Sends messages to a streaming response. A slow browser applies backpressure.
 pub(crate) struct JsonLinesSender(mpsc::Sender<Bytes>);
@@ -32,8 +40,8 @@ impl JsonLinesSender {
         let work = work(Self(sender));
         let producer = async move {
             let outcome = match work.await {
-                Ok(()) => json!({"end": true}),
-                Err(error) => json!({"error": error.to_string(), "code": error.status().as_u16()}),
+                Ok(()) => Outcome::Ended { end: true },
+                Err(error) => Outcome::Failed { error: error.to_string(), code: error.status().as_u16() },
             };
             outcome_sender.send(&outcome).await;
         };
@@ -47,9 +55,12 @@ impl JsonLinesSender {
         StreamBody::new(frames).boxed_unsync()
     }
 
-    pub(crate) async fn send(&self, message: &Value) {
+    pub(crate) async fn send(&self, message: &impl Serialize) {
+        let mut line = to_json(message);
+        line.push('\n');
+
         // This fails only if the body is gone, and then nothing is left to read the message.
-        let _ = self.0.send(format!("{message}\n").into()).await;
+        let _ = self.0.send(line.into()).await;
     }
 }
 

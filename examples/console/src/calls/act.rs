@@ -1,8 +1,9 @@
 //! The console's write actions: scale, restart, cordon and delete.
 
 use http::Method;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, Preconditions};
 use kube::Client;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::error::{Result, invalid};
@@ -24,10 +25,15 @@ enum Action {
     Restart(String),
     /// Cordons a node, or uncordons it if the value is false.
     Cordon(bool),
+    /// Holds a unit, so that it is an object like the others: `{"delete": null}`.
     Delete(()),
 }
 
-pub(super) async fn perform(client: &Client, request: ActionRequest) -> Result<Value> {
+/// An empty JSON object.
+#[derive(Serialize)]
+pub(super) struct ActionResponse {}
+
+pub(super) async fn perform(client: &Client, request: ActionRequest) -> Result<ActionResponse> {
     if request.uid.is_empty() {
         return Err(invalid("a UID is required"));
     }
@@ -36,9 +42,8 @@ pub(super) async fn perform(client: &Client, request: ActionRequest) -> Result<V
         Action::Scale(replicas) => request.patch_spec(client, "scale", json!({"replicas": replicas})).await?,
         Action::Restart(time) => {
             let annotations = json!({"kubectl.kubernetes.io/restartedAt": time});
-            request
-                .patch_spec(client, "", json!({"template": {"metadata": {"annotations": annotations}}}))
-                .await?;
+            let spec = json!({"template": {"metadata": {"annotations": annotations}}});
+            request.patch_spec(client, "", spec).await?;
         }
         Action::Cordon(is_cordoned) => {
             // In a merge patch, null removes the field.
@@ -47,7 +52,7 @@ pub(super) async fn perform(client: &Client, request: ActionRequest) -> Result<V
         }
         Action::Delete(()) => request.delete(client).await?,
     }
-    Ok(json!({}))
+    Ok(ActionResponse {})
 }
 
 impl ActionRequest {
@@ -60,9 +65,13 @@ impl ActionRequest {
     }
 
     async fn delete(&self, client: &Client) -> Result<()> {
-        let options = json!({"preconditions": {"uid": self.uid}, "propagationPolicy": "Background"});
+        let options = DeleteOptions {
+            preconditions: Some(Preconditions { uid: Some(self.uid.clone()), resource_version: None }),
+            propagation_policy: Some("Background".to_owned()),
+            ..DeleteOptions::default()
+        };
         let request = self.target.object()?.request("", &[])?;
-        fetch(client, with_json_body(request, Method::DELETE, &options)).await?;
+        fetch(client, with_json_body(request, Method::DELETE, &json!(options))).await?;
         Ok(())
     }
 }

@@ -6,7 +6,7 @@ use k8s_openapi::api::authorization::v1::{
     ResourceAttributes, SelfSubjectAccessReview, SelfSubjectAccessReviewSpec,
 };
 use kube::Client;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::error::{Result, invalid};
 use crate::target::{ResourceRef, fetch_as, with_json_body};
@@ -15,7 +15,7 @@ const MAX_CHECKS: usize = 1024;
 const CONCURRENCY: usize = 16;
 
 /// Returns a boolean for each check.
-pub(super) async fn review(client: &Client, checks: Vec<ResourceAttributes>) -> Result<Value> {
+pub(super) async fn review(client: &Client, checks: Vec<ResourceAttributes>) -> Result<Vec<bool>> {
     if checks.len() > MAX_CHECKS {
         return Err(invalid(format!("at most {MAX_CHECKS} permissions can be checked at once")));
     }
@@ -27,7 +27,7 @@ pub(super) async fn review(client: &Client, checks: Vec<ResourceAttributes>) -> 
         .map(|answer| answer.unwrap_or(true))
         .collect()
         .await;
-    Ok(answers.into())
+    Ok(answers)
 }
 
 async fn is_allowed(client: &Client, check: ResourceAttributes) -> Result<bool> {

@@ -2,8 +2,8 @@
 
 use http::Method;
 use kube::Client;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::edit::{Conflict, diff, from_yaml, merge, remove_metadata, to_yaml};
 use crate::error::{ConsoleError, Result, invalid};
@@ -31,8 +31,16 @@ pub(super) struct EditRequest {
     overwrite: Vec<Conflict>,
 }
 
+#[derive(Serialize)]
+pub(super) struct EditResponse {
+    saved: bool,
+    conflicts: Vec<Conflict>,
+    /// The lines of the diff from the live object to the updated one.
+    diff: Vec<String>,
+}
+
 /// Returns the diff and the conflicts. Nothing is saved while there is a conflict that the user has not seen.
-pub(super) async fn update(client: &Client, request: EditRequest) -> Result<Value> {
+pub(super) async fn update(client: &Client, request: EditRequest) -> Result<EditResponse> {
     let mut base = from_yaml(&request.base)?;
     let mut mine = from_yaml(&request.yaml)?;
     for pointer in IDENTITY {
@@ -54,7 +62,12 @@ pub(super) async fn update(client: &Client, request: EditRequest) -> Result<Valu
     }
 }
 
-async fn try_update(client: &Client, request: &EditRequest, base: &Value, mine: &Value) -> Result<Value> {
+async fn try_update(
+    client: &Client,
+    request: &EditRequest,
+    base: &Value,
+    mine: &Value,
+) -> Result<EditResponse> {
     let mut live: Value = request.target.get(client).await?;
     if !live["metadata"]["uid"].is_string() || live["metadata"]["uid"] != base["metadata"]["uid"] {
         return Err(invalid("the object was deleted and created again since the editor was opened"));
@@ -74,5 +87,5 @@ async fn try_update(client: &Client, request: &EditRequest, base: &Value, mine: 
     remove_metadata(&mut live, &VOLATILE);
     remove_metadata(&mut updated, &VOLATILE);
     let lines = diff(&to_yaml(live)?, &to_yaml(updated)?);
-    Ok(json!({"saved": should_save, "conflicts": conflicts, "diff": lines}))
+    Ok(EditResponse { saved: should_save, conflicts, diff: lines })
 }

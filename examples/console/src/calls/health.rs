@@ -6,7 +6,7 @@ use futures::{StreamExt, stream};
 use k8s_openapi::api::core::v1::Node;
 use kube::Client;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::diagnosis::object::{Conditions, DecodeError, Metadata, SpecAndStatus, decode_typed};
 use crate::error::Result;
@@ -41,7 +41,7 @@ struct Problem {
 
 /// A row of the page's table of machines.
 #[derive(Default, Serialize)]
-struct Machine {
+pub(super) struct Machine {
     name: String,
     /// `None` if the machine has no report, as in a stock cluster.
     source: Option<ReportSource>,
@@ -58,7 +58,7 @@ enum ReportSource {
 }
 
 /// Returns each node's build and current problems.
-pub(super) async fn machines(client: &Client) -> Result<Value> {
+pub(super) async fn machines(client: &Client) -> Result<Vec<Machine>> {
     let mut nodes = Vec::new();
     let mut undecodable = Vec::new();
     ResourceRef::of::<Node>()
@@ -76,7 +76,7 @@ pub(super) async fn machines(client: &Client) -> Result<Value> {
         .collect()
         .await;
     machines.append(&mut undecodable);
-    Ok(json!(machines))
+    Ok(machines)
 }
 
 /// Drops the list of images, which is most of a Node's memory.
@@ -159,6 +159,8 @@ fn describe_undecodable(error: &DecodeError) -> Machine {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

@@ -9,7 +9,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{APIGroupList, APIResourceLi
 use kube::Client;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
 
 use super::PageSettings;
 use crate::error::{Result, invalid};
@@ -47,15 +46,27 @@ impl ServedKind {
     }
 }
 
-pub(super) async fn discover(client: &Client, settings: PageSettings<'_>) -> Result<Value> {
+/// The cluster's kinds and the console's settings.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Discovery {
+    title: String,
+    kinds: Vec<ServedKind>,
+    /// The client's default namespace.
+    home: String,
+    has_editor: bool,
+    has_terminal: bool,
+}
+
+pub(super) async fn discover(client: &Client, settings: PageSettings<'_>) -> Result<Discovery> {
     let kinds = list(client).await?;
-    Ok(json!({
-        "title": settings.title,
-        "kinds": kinds,
-        "home": client.default_namespace(),
-        "hasEditor": settings.has_editor,
-        "hasTerminal": settings.has_terminal,
-    }))
+    Ok(Discovery {
+        title: settings.title.to_owned(),
+        kinds,
+        home: client.default_namespace().to_owned(),
+        has_editor: settings.has_editor,
+        has_terminal: settings.has_terminal,
+    })
 }
 
 /// Returns the kinds at their preferred versions, sorted by group.

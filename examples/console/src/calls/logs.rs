@@ -3,8 +3,7 @@
 use http::Request;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
-use serde::Deserialize;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
 
 use crate::body::Body;
 use crate::error::Result;
@@ -49,14 +48,28 @@ impl LogRequest {
     }
 }
 
+/// A line of the stream.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum LogMessage {
+    /// The log has been opened.
+    Begin {
+        begin: bool,
+    },
+    Line {
+        text: String,
+    },
+}
+
 pub(super) fn stream(client: Client, request: LogRequest) -> Body {
     JsonLinesSender::body(async move |feed| {
         let request = request.to_api_request()?;
         let mut log = Box::pin(client.request_stream(request).await?);
 
-        feed.send(&json!({"begin": true})).await;
+        feed.send(&LogMessage::Begin { begin: true }).await;
         while let Some(line) = read_line(&mut log, MAX_LINE_BYTES).await? {
-            feed.send(&json!({"text": String::from_utf8_lossy(&line)})).await;
+            let text = String::from_utf8_lossy(&line).into_owned();
+            feed.send(&LogMessage::Line { text }).await;
         }
         Ok(())
     })

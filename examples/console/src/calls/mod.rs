@@ -1,4 +1,4 @@
-//! The JSON API that the console's page calls.
+//! The JSON API that the console's page calls. Each call's module has the types of its request and its response.
 
 mod act;
 mod allowed;
@@ -10,6 +10,7 @@ mod object;
 mod pending;
 mod reach;
 mod summary;
+mod table;
 mod usage;
 mod watch;
 mod workload_logs;
@@ -17,7 +18,7 @@ mod workload_logs;
 use kube::Client;
 use serde::de::DeserializeOwned;
 
-use crate::body::{Body, full_body};
+use crate::body::{Body, full_body, to_json};
 use crate::error::{ConsoleError, Result, invalid};
 pub(crate) use crate::target::JSON;
 
@@ -42,20 +43,20 @@ pub(crate) async fn call(
         "watch" => return Ok((NDJSON, watch::watch(client.clone(), parse_input(input)?))),
         "logs" => return Ok((NDJSON, logs::stream(client.clone(), parse_input(input)?))),
         "workloadLogs" => return Ok((NDJSON, workload_logs::stream(client.clone(), parse_input(input)?))),
-        "kinds" => kinds::discover(client, settings).await,
-        "allowed" => allowed::review(client, parse_input(input)?).await,
-        "object" => object::show(client, parse_input(input)?).await,
-        "summary" => summary::summary(client, parse_input(input)?).await,
-        "findings" => summary::findings(client, parse_input(input)?).await,
-        "usage" => usage::samples(client, parse_input(input)?).await,
-        "health" => health::machines(client).await,
-        "pending" => pending::explain(client, parse_input(input)?).await,
-        "reach" => reach::decide(client, parse_input(input)?).await,
-        "act" => act::perform(client, parse_input(input)?).await,
-        "edit" if settings.has_editor => edit::update(client, parse_input(input)?).await,
-        _ => Err(ConsoleError::NotFound),
+        "kinds" => to_json(&kinds::discover(client, settings).await?),
+        "allowed" => to_json(&allowed::review(client, parse_input(input)?).await?),
+        "object" => to_json(&object::show(client, parse_input(input)?).await?),
+        "summary" => to_json(&summary::summary(client, parse_input(input)?).await?),
+        "findings" => to_json(&summary::findings(client, parse_input(input)?).await?),
+        "usage" => to_json(&usage::samples(client, parse_input(input)?).await?),
+        "health" => to_json(&health::machines(client).await?),
+        "pending" => to_json(&pending::explain(client, parse_input(input)?).await?),
+        "reach" => to_json(&reach::decide(client, parse_input(input)?).await?),
+        "act" => to_json(&act::perform(client, parse_input(input)?).await?),
+        "edit" if settings.has_editor => to_json(&edit::update(client, parse_input(input)?).await?),
+        _ => return Err(ConsoleError::NotFound),
     };
-    Ok((JSON, full_body(response?.to_string())))
+    Ok((JSON, full_body(response)))
 }
 
 fn parse_input<T: DeserializeOwned>(input: &[u8]) -> Result<T> {

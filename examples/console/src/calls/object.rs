@@ -7,8 +7,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::Client;
 use kube_api_values::json::text;
 use kube_ctrl_json::from_value;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::diagnosis::Container;
 use crate::diagnosis::object::{
@@ -28,7 +28,32 @@ pub(super) struct ObjectRequest {
     reveal: bool,
 }
 
-pub(super) async fn show(client: &Client, request: ObjectRequest) -> Result<Value> {
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct ObjectResponse {
+    yaml: String,
+    /// Whether a Secret's values are redacted.
+    hidden: bool,
+    uid: String,
+    containers: Vec<ContainerChoice>,
+    default_container: Option<String>,
+    /// Whether the object is a pod without a node.
+    unscheduled: bool,
+    cordoned: bool,
+    replicas: Option<u64>,
+    /// The label selector as a query, or empty if the object has none.
+    selector: String,
+}
+
+/// One of a pod's containers that the user can choose.
+#[derive(Serialize)]
+struct ContainerChoice {
+    name: String,
+    role: &'static str,
+    running: bool,
+}
+
+pub(super) async fn show(client: &Client, request: ObjectRequest) -> Result<ObjectResponse> {
     let mut object: Value = request.target.get(client).await?;
     let is_core = request.target.group.is_empty();
 
@@ -40,25 +65,30 @@ pub(super) async fn show(client: &Client, request: ObjectRequest) -> Result<Valu
     // A pod that cannot be decoded has no containers to offer. Its summary says why.
     let pod = if is_core && object["kind"] == "Pod" { decode_typed::<Pod>(&object).ok() } else { None };
     let pod = pod.as_ref();
-    let containers: Vec<Value> = pod.map_or_default(Container::all).iter().map(describe_container).collect();
+    let containers = pod.map_or_default(Container::all).iter().map(describe_container).collect();
+    let default_container = pod.and_then(|pod| pod.annotation(DEFAULT_CONTAINER_ANNOTATION));
 
     // Custom resources have `replicas` and `selector` too, so these are not read through a type.
     let spec = &object["spec"];
-    Ok(json!({
-        "yaml": to_yaml(object.clone())?,
-        "hidden": is_hidden,
-        "uid": text(&object["metadata"]["uid"]),
-        "containers": containers,
-        "defaultContainer": pod.and_then(|pod| pod.annotation(DEFAULT_CONTAINER_ANNOTATION)),
-        "unscheduled": pod.is_some_and(|pod| pod.node_name().is_empty()),
-        "cordoned": spec["unschedulable"] == true,
-        "replicas": spec["replicas"].as_u64(),
-        "selector": format_any_selector(&spec["selector"]),
-    }))
+    Ok(ObjectResponse {
+        yaml: to_yaml(object.clone())?,
+        hidden: is_hidden,
+        uid: text(&object["metadata"]["uid"]).to_owned(),
+        containers,
+        default_container: default_container.map(str::to_owned),
+        unscheduled: pod.is_some_and(|pod| pod.node_name().is_empty()),
+        cordoned: spec["unschedulable"] == true,
+        replicas: spec["replicas"].as_u64(),
+        selector: format_any_selector(&spec["selector"]),
+    })
 }
 
-fn describe_container(container: &Container<'_>) -> Value {
-    json!({"name": container.name(), "role": container.noun(), "running": container.is_running()})
+fn describe_container(container: &Container<'_>) -> ContainerChoice {
+    ContainerChoice {
+        name: container.name().to_owned(),
+        role: container.noun(),
+        running: container.is_running(),
+    }
 }
 
 /// Formats a plain map of labels or a `LabelSelector`. Returns an empty string for anything else.

@@ -10,7 +10,7 @@ use kube_sched::framework::Profile;
 use kube_sched::snapshot::{Devices, Storage};
 use kube_sched::{Decision, NodeInfo, PodInfo, Snapshot, schedule};
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde::{Serialize, Serializer};
 
 use crate::diagnosis::object::SpecAndStatus;
 use crate::error::{Result, invalid};
@@ -21,7 +21,30 @@ const BOUND_PODS: &str = "spec.nodeName!=,status.phase!=Succeeded,status.phase!=
 /// A fixed seed, so that the same cluster state gives the same answer.
 const SEED: u64 = 1;
 
-pub(super) async fn explain(client: &Client, target: ResourceRef) -> Result<Value> {
+/// The result of the scheduling cycle.
+#[derive(Serialize)]
+pub(super) struct Verdict {
+    message: String,
+    notes: Vec<String>,
+    nodes: Vec<NodeResult>,
+}
+
+struct NodeResult {
+    node: String,
+    /// The plugin that rejected the node, or `None` if the pod fits.
+    plugin: Option<String>,
+    reason: String,
+}
+
+/// The page takes a node's result as the cells of a table row.
+impl Serialize for NodeResult {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let plugin = self.plugin.as_deref().unwrap_or_default();
+        [self.node.as_str(), plugin, self.reason.as_str()].serialize(serializer)
+    }
+}
+
+pub(super) async fn explain(client: &Client, target: ResourceRef) -> Result<Verdict> {
     let pod: Pod = ResourceRef::of::<Pod>().named(&target.namespace, &target.name).get(client).await?;
 
     // Volumes and devices take many more lists, so they are read only for a pod that needs them.
@@ -44,10 +67,10 @@ fn uses_volume_claims(spec: &PodSpec) -> bool {
         .any(|volume| volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some())
 }
 
-fn verdict(snapshot: &Snapshot, pod: &PodInfo) -> Value {
+fn verdict(snapshot: &Snapshot, pod: &PodInfo) -> Verdict {
     let profile = Profile::default();
     if let Some(message) = reason_not_to_schedule(snapshot, pod, &profile) {
-        return json!({"message": message, "notes": [], "nodes": []});
+        return Verdict { message, notes: Vec::new(), nodes: Vec::new() };
     }
 
     let decision = schedule(snapshot, pod, &profile, &mut fastrand::Rng::with_seed(SEED));
@@ -71,7 +94,7 @@ fn verdict(snapshot: &Snapshot, pod: &PodInfo) -> Value {
         ));
     }
 
-    json!({"message": message, "notes": notes, "nodes": node_results(snapshot, &decision)})
+    Verdict { message, notes, nodes: node_results(snapshot, &decision) }
 }
 
 /// Returns the message for a pod that is already bound, or that a `PreEnqueue` plugin keeps out of the queue.
@@ -89,14 +112,22 @@ fn reason_not_to_schedule(snapshot: &Snapshot, pod: &PodInfo, profile: &Profile)
     None
 }
 
-/// Returns a row for each evaluated node: its name, the plugin that rejected it, and the reason.
-fn node_results(snapshot: &Snapshot, decision: &Decision) -> Vec<Value> {
+/// Returns a result for each evaluated node, the feasible ones first.
+fn node_results(snapshot: &Snapshot, decision: &Decision) -> Vec<NodeResult> {
     let mut rows = Vec::new();
     for node in &decision.feasible {
-        rows.push(json!([snapshot.view(*node).name(), "", "fits"]));
+        rows.push(NodeResult {
+            node: snapshot.view(*node).name().to_owned(),
+            plugin: None,
+            reason: "fits".to_owned(),
+        });
     }
     for refusal in &decision.refused {
-        rows.push(json!([snapshot.view(refusal.node).name(), refusal.plugin, refusal.status.message()]));
+        rows.push(NodeResult {
+            node: snapshot.view(refusal.node).name().to_owned(),
+            plugin: Some(refusal.plugin.to_owned()),
+            reason: refusal.status.message(),
+        });
     }
     rows
 }

@@ -11,8 +11,7 @@ use kube::Client;
 use kube_ctrl_informer::Field;
 use kube_netproxy::Protocol;
 use kube_netproxy::policy::{Flow, Policies, PolicyDecision};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
 use crate::diagnosis::object::{Metadata, PodExt};
 use crate::diagnosis::policy::{NAME_LABEL, namespace_from_name};
@@ -29,8 +28,23 @@ pub(super) struct ConnectivityQuery {
     protocol: String,
 }
 
-/// Returns the verdict for each side, and notes on what the user may not read that could change it.
-pub(super) async fn decide(client: &Client, query: ConnectivityQuery) -> Result<Value> {
+#[derive(Serialize)]
+pub(super) struct Connectivity {
+    allowed: bool,
+    /// The sender's egress, then the receiver's ingress.
+    sides: [SideDecision; 2],
+    /// Sentences on objects that the user may not read, and that could change the verdict.
+    notes: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct SideDecision {
+    text: String,
+    policies: Vec<String>,
+    denied: bool,
+}
+
+pub(super) async fn decide(client: &Client, query: ConnectivityQuery) -> Result<Connectivity> {
     let Some(protocol) = Protocol::parse(Some(&query.protocol)) else {
         return Err(invalid("the protocol is TCP, UDP or SCTP"));
     };
@@ -49,7 +63,7 @@ pub(super) async fn decide(client: &Client, query: ConnectivityQuery) -> Result<
         describe_decision("egress", verdict.sender.as_deref(), from, &verdict.egress),
         describe_decision("ingress", verdict.receiver.as_deref(), to, &verdict.ingress),
     ];
-    Ok(json!({"allowed": verdict.is_allowed(), "sides": sides, "notes": loader.notes()}))
+    Ok(Connectivity { allowed: verdict.is_allowed(), sides, notes: loader.notes() })
 }
 
 /// Loads the pods, namespaces and NetworkPolicies of a connection, as far as the user may read them.
@@ -227,7 +241,7 @@ fn describe_decision(
     pod: Option<&str>,
     address: IpAddr,
     decision: &PolicyDecision,
-) -> Value {
+) -> SideDecision {
     let (outcome, policies): (String, Vec<&str>) = match decision {
         PolicyDecision::Allowed { policy, rule } => {
             (format!("is allowed by spec.{direction}[{rule}] of"), vec![&**policy])
@@ -246,6 +260,9 @@ fn describe_decision(
         Some(pod) => pod.to_owned(),
         None => address.to_string(),
     };
-    let is_denied = matches!(decision, PolicyDecision::Denied { .. });
-    json!({"text": format!("The {direction} of {subject} {outcome}"), "policies": policies, "denied": is_denied})
+    SideDecision {
+        text: format!("The {direction} of {subject} {outcome}"),
+        policies: policies.into_iter().map(str::to_owned).collect(),
+        denied: matches!(decision, PolicyDecision::Denied { .. }),
+    }
 }

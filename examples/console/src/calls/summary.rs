@@ -3,13 +3,13 @@
 use futures::{StreamExt, stream};
 use kube::Client;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::diagnosis::object::DecodeError;
 use crate::diagnosis::{Finding, Object, Observed, TraceOptions, diagnose_listed};
 use crate::driver::{CONCURRENCY, evaluate};
 use crate::error::{Result, invalid};
-use crate::summary::summarize;
+use crate::summary::{Summary, summarize};
 use crate::target::ResourceRef;
 
 const MAX_TARGETS: usize = 32;
@@ -29,22 +29,21 @@ enum Row {
     Unreadable,
 }
 
-pub(super) async fn summary(client: &Client, request: SummaryRequest) -> Result<Value> {
+pub(super) async fn summary(client: &Client, request: SummaryRequest) -> Result<Summary> {
     let json: Value = request.target.get(client).await?;
     let object = Object::decode(&json).map_err(invalid)?;
     Ok(evaluate(client, |observed| summarize(&object, &json, &request.trace, observed)).await)
 }
 
-/// Returns a finding, or null, for each of a table's rows.
-pub(super) async fn findings(client: &Client, targets: Vec<ResourceRef>) -> Result<Value> {
+/// Returns the finding, if any, for each of a table's rows.
+pub(super) async fn findings(client: &Client, targets: Vec<ResourceRef>) -> Result<Vec<Option<Finding>>> {
     if targets.len() > MAX_TARGETS {
         return Err(invalid(format!("at most {MAX_TARGETS} objects can be diagnosed at once")));
     }
 
     let rows: Vec<Row> =
         stream::iter(targets).map(|target| read_row(client, target)).buffered(CONCURRENCY).collect().await;
-    let findings = evaluate(client, |observed| diagnose_rows(&rows, observed)).await;
-    Ok(json!(findings))
+    Ok(evaluate(client, |observed| diagnose_rows(&rows, observed)).await)
 }
 
 async fn read_row(client: &Client, target: ResourceRef) -> Row {

@@ -8,7 +8,6 @@ use kube::Client;
 use kube::api::ObjectMeta;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use crate::diagnosis::object::{SpecAndStatus, quantity};
 use crate::error::Result;
@@ -32,7 +31,7 @@ struct ContainerMetrics {
 }
 
 #[derive(Serialize)]
-struct Sample {
+pub(super) struct Sample {
     at: Option<String>,
     used: Resources,
     /// Only a node has this.
@@ -69,7 +68,7 @@ impl From<Metrics> for Sample {
 }
 
 /// Returns a sample for each of the pods or nodes that `target` selects, keyed by `NAMESPACE/NAME`.
-pub(super) async fn samples(client: &Client, target: ResourceRef) -> Result<Value> {
+pub(super) async fn samples(client: &Client, target: ResourceRef) -> Result<BTreeMap<String, Sample>> {
     let metrics_target =
         ResourceRef { group: "metrics.k8s.io".into(), version: "v1beta1".into(), ..target.clone() };
     let mut samples: BTreeMap<String, Sample> = BTreeMap::new();
@@ -86,7 +85,7 @@ pub(super) async fn samples(client: &Client, target: ResourceRef) -> Result<Valu
         })
         .await?;
     }
-    Ok(json!(samples))
+    Ok(samples)
 }
 
 /// Calls `visit` for the object that `target` names, or else for each one that it lists.

@@ -1,21 +1,22 @@
 //! Streams live resource tables. A page's tables share one stream, because browsers open only six connections
 //! per host.
 //!
-//! The API server renders the rows, as it does for kubectl, so they are passed on as JSON whatever their kind.
+//! The API server renders the rows, as it does for kubectl, so their cells are passed on whatever their kind.
 
 use std::time::Duration;
 
 use futures::future::select_all;
 use kube::Client;
-use kube_api_values::json::{items, text};
-use serde_json::{Value, json};
+use kube::core::WatchEvent;
+use serde::Serialize;
+use serde_json::Value;
 
+use super::table::{TABLE, Table, TableRow};
 use crate::body::Body;
 use crate::error::{ConsoleError, Result, invalid};
 use crate::feed::{JsonLinesSender, read_line};
 use crate::target::{ResourceRef, with_accept};
 
-const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 const MAX_TABLES: usize = 16;
 const MAX_EVENT_BYTES: u64 = 8 << 20;
 const WATCH_TIMEOUT_SECONDS: &str = "240";
@@ -23,6 +24,54 @@ const WATCH_TIMEOUT_SECONDS: &str = "240";
 const RELIST_INTERVAL: Duration = Duration::from_secs(15);
 /// The delay between watches, so that a server that closes them immediately is not overloaded.
 const REWATCH_DELAY: Duration = Duration::from_secs(1);
+
+/// A line of the stream.
+#[derive(Serialize)]
+struct TableMessage {
+    /// The table's position in the request.
+    table: usize,
+    #[serde(flatten)]
+    update: Update,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Update {
+    /// One page of a list.
+    Page {
+        /// Only the first page has the columns.
+        columns: Option<Vec<Value>>,
+        rows: Vec<Row>,
+        /// Whether this is the last page.
+        listed: bool,
+    },
+    /// One watch event.
+    Change { rows: Vec<Row>, deleted: bool },
+    /// The API server's reason for rejecting the list or the watch.
+    Refused { refused: String },
+}
+
+/// A row as the page shows it.
+#[derive(Serialize)]
+struct Row {
+    /// Empty for a cluster-scoped object.
+    namespace: String,
+    name: Option<String>,
+    created: Option<String>,
+    cells: Value,
+}
+
+impl From<TableRow> for Row {
+    fn from(row: TableRow) -> Self {
+        let metadata = row.object.unwrap_or_default().metadata;
+        Self {
+            namespace: metadata.namespace.unwrap_or_default(),
+            name: metadata.name,
+            created: metadata.creation_timestamp,
+            cells: row.cells,
+        }
+    }
+}
 
 pub(super) fn watch(client: Client, targets: Vec<ResourceRef>) -> Body {
     JsonLinesSender::body(async move |feed| {
@@ -60,7 +109,7 @@ impl TableWatcher<'_> {
                 // The resourceVersion or continue token has expired, which a new list resolves.
                 Err(ConsoleError::Rejected { code: 410, .. }) => REWATCH_DELAY,
                 Err(ConsoleError::Rejected { message, .. }) => {
-                    self.send(json!({"refused": message})).await;
+                    self.send(Update::Refused { refused: message }).await;
                     RELIST_INTERVAL
                 }
                 Err(error) => return Err(error),
@@ -87,14 +136,16 @@ impl TableWatcher<'_> {
         let mut token = String::new();
         loop {
             let (page, next) = self.target.page(self.client, TABLE, &token).await?;
+            let table: Table = serde_json::from_value(page).map_err(std::io::Error::other)?;
             let is_first_page = token.is_empty();
             let is_last_page = next.is_empty();
 
-            let columns = if is_first_page { Some(items(&page["columnDefinitions"])) } else { None };
-            self.send(json!({"columns": columns, "rows": rows(&page), "listed": is_last_page})).await;
+            let columns =
+                if is_first_page { Some(table.column_definitions.unwrap_or_default()) } else { None };
+            self.send(Update::Page { columns, rows: convert_rows(table.rows), listed: is_last_page }).await;
 
             if is_last_page {
-                return Ok(text(&page["metadata"]["resourceVersion"]).to_owned());
+                return Ok(table.metadata.resource_version.unwrap_or_default());
             }
             token = next;
         }
@@ -111,42 +162,29 @@ impl TableWatcher<'_> {
         let mut events = Box::pin(self.client.request_stream(request).await?);
 
         while let Some(line) = read_line(&mut events, MAX_EVENT_BYTES).await? {
-            let event: Value = serde_json::from_slice(&line).map_err(std::io::Error::other)?;
-            if event["type"] == "ERROR" {
-                return Err(watch_error(&event["object"]));
-            }
+            let event: WatchEvent<Table> = serde_json::from_slice(&line).map_err(std::io::Error::other)?;
+            let (table, deleted) = match event {
+                WatchEvent::Added(table) | WatchEvent::Modified(table) => (table, false),
+                WatchEvent::Deleted(table) => (table, true),
+                // The request does not ask for bookmarks.
+                WatchEvent::Bookmark(_) => continue,
+                WatchEvent::Error(status) => {
+                    return Err(ConsoleError::from_status(status.code, status.message));
+                }
+            };
 
             // Each event has a table with one row.
-            let table = &event["object"];
-            text(&table["rows"][0]["object"]["metadata"]["resourceVersion"]).clone_into(version);
-            self.send(json!({"rows": rows(table), "deleted": event["type"] == "DELETED"})).await;
+            table.first_row_version().unwrap_or_default().clone_into(version);
+            self.send(Update::Change { rows: convert_rows(table.rows), deleted }).await;
         }
         Ok(())
     }
 
-    async fn send(&self, mut message: Value) {
-        message["table"] = self.index.into();
-        self.feed.send(&message).await;
+    async fn send(&self, update: Update) {
+        self.feed.send(&TableMessage { table: self.index, update }).await;
     }
 }
 
-/// Converts the `Status` of an `ERROR` event. One without a valid code counts as a failure of the server.
-fn watch_error(status: &Value) -> ConsoleError {
-    let code = status["code"].as_u64().and_then(|code| u16::try_from(code).ok());
-    ConsoleError::from_status(code.unwrap_or(500), text(&status["message"]).to_owned())
-}
-
-fn rows(table: &Value) -> Vec<Value> {
-    items(&table["rows"]).iter().map(page_row).collect()
-}
-
-/// Returns a row with minimal metadata, because an annotation may hold a copy of a Secret.
-fn page_row(row: &Value) -> Value {
-    let metadata = &row["object"]["metadata"];
-    json!({
-        "namespace": text(&metadata["namespace"]),
-        "name": metadata["name"],
-        "created": metadata["creationTimestamp"],
-        "cells": row["cells"],
-    })
+fn convert_rows(rows: Option<Vec<TableRow>>) -> Vec<Row> {
+    rows.unwrap_or_default().into_iter().map(Row::from).collect()
 }

@@ -8,8 +8,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
-use serde::Deserialize;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
 
 use super::logs::MAX_LINE_BYTES;
 use crate::body::Body;
@@ -29,6 +28,18 @@ pub(super) struct WorkloadLogRequest {
     namespace: String,
     /// A label selector.
     labels: String,
+}
+
+/// A line of the stream.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum LogMessage<'a> {
+    /// The first message.
+    Begin { begin: bool },
+    /// A line of the merged log, labeled with its pod or container.
+    Line { source: &'a str, text: &'a str },
+    /// The number of logs that are included, and of those for which no stream is free.
+    Counts { followed: usize, omitted: usize },
 }
 
 /// One run of a container.
@@ -63,7 +74,7 @@ async fn follow_pods(client: &Client, target: &ResourceRef, feed: &JsonLinesSend
     let mut followed = BTreeSet::new();
     let mut undecodable = BTreeSet::new();
     let mut streams = FuturesUnordered::new();
-    feed.send(&json!({"begin": true})).await;
+    feed.send(&LogMessage::Begin { begin: true }).await;
 
     loop {
         // An instance stays in `followed` after its log has ended, so that the log is not sent again.
@@ -83,9 +94,9 @@ async fn follow_pods(client: &Client, target: &ResourceRef, feed: &JsonLinesSend
         // while this loop sends its own messages.
         let report_and_pause = async {
             for notice in notices {
-                feed.send(&json!({"source": notice.pod, "text": notice.text})).await;
+                feed.send(&LogMessage::Line { source: &notice.pod, text: &notice.text }).await;
             }
-            feed.send(&json!({"followed": followed.len(), "omitted": omitted})).await;
+            feed.send(&LogMessage::Counts { followed: followed.len(), omitted }).await;
             tokio::time::sleep(LIST_INTERVAL).await;
         };
         let poll_streams = async {
@@ -154,7 +165,7 @@ fn instances_with_log(mut pods: Vec<Pod>) -> Vec<Instance> {
 async fn follow(client: &Client, namespace: &str, instance: Instance, feed: &JsonLinesSender) {
     if let Err(error) = forward_lines(client, namespace, &instance, feed).await {
         let text = format!("The log cannot be read: {error}\n");
-        feed.send(&json!({"source": instance.source(), "text": text})).await;
+        feed.send(&LogMessage::Line { source: &instance.source(), text: &text }).await;
     }
 }
 
@@ -176,7 +187,7 @@ async fn forward_lines(
 
     let source = instance.source();
     while let Some(line) = read_line(&mut log, MAX_LINE_BYTES).await? {
-        feed.send(&json!({"source": source, "text": String::from_utf8_lossy(&line)})).await;
+        feed.send(&LogMessage::Line { source: &source, text: &String::from_utf8_lossy(&line) }).await;
     }
     Ok(())
 }

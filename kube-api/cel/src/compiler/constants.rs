@@ -49,7 +49,7 @@ fn invalid_literal(call: &Expr) -> Option<CompileIssue> {
     if !is_invalid {
         return None;
     }
-    let (name, _) = function.name();
+    let name = function.name();
     Some(CompileIssue::new(arg.offset, format!("invalid {name} argument")))
 }
 

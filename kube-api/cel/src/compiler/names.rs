@@ -9,7 +9,7 @@ use crate::compiler::parser::{Node, Parser};
 use crate::error::CompileIssue;
 use crate::interpreter::evaluate::evaluate_constant;
 use crate::program::ast::{Comprehension, Expr, ExprKind, MacroKind, MemberAccess};
-use crate::program::builtin::BuiltinFunction;
+use crate::program::builtin::{BuiltinFunction, CallStyle};
 use crate::scalars::named_format::NamedFormat;
 use crate::type_system::escape::RESERVED;
 use crate::type_system::type_names::{DURATION, TIMESTAMP};
@@ -206,7 +206,7 @@ impl Parser<'_> {
     /// Parses the arguments of a function call, after its opening parenthesis.
     fn parse_call(&mut self, name: &str, receiver: Option<Node>) -> Result<Node, CompileIssue> {
         let at = self.last_offset();
-        let is_method = receiver.is_some();
+        let style = if receiver.is_some() { CallStyle::Method } else { CallStyle::Global };
         let mut args = Vec::new();
         let mut depth = 0;
         if let Some(receiver) = receiver {
@@ -220,8 +220,8 @@ impl Parser<'_> {
             Ok(())
         })?;
 
-        let Some(function) = BuiltinFunction::find(name, is_method, args.len()) else {
-            if BuiltinFunction::ALL.iter().any(|(_, other, ..)| *other == name) {
+        let Some(function) = BuiltinFunction::find(name, style, args.len()) else {
+            if BuiltinFunction::ALL.iter().any(|function| function.name() == name) {
                 let message = format!("found no matching overload for '{name}' applied to these arguments");
                 return Err(CompileIssue::new(at, message));
             }
@@ -263,7 +263,7 @@ impl Parser<'_> {
             }
             Err(error) if !self.environment.is_strict() => {
                 let message = match function.name() {
-                    ("matches", _) => "invalid matches argument".to_owned(),
+                    "matches" => "invalid matches argument".to_owned(),
                     _ => error.to_string(),
                 };
                 return Err(CompileIssue::new(*offset, message));

@@ -119,16 +119,28 @@ fn unexpected_message(token: Option<&Token>) -> String {
     format!("Syntax error: extraneous input '{text}'")
 }
 
-/// Returns the precedence of a binary operator; higher binds more tightly.
-fn precedence(token: &Token) -> Option<u8> {
+/// The precedence levels of binary operators, from the loosest binding to the tightest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Precedence {
+    /// Below every operator, for an expression that is not the operand of one.
+    Lowest,
+    Or,
+    And,
+    Relation,
+    Addition,
+    Multiplication,
+}
+
+/// Returns `None` if the token is not a binary operator.
+fn precedence(token: &Token) -> Option<Precedence> {
     Some(match token {
-        Token::Ident(name) if &**name == "in" => 3,
+        Token::Ident(name) if &**name == "in" => Precedence::Relation,
         Token::Punct(punct) => match *punct {
-            "||" => 1,
-            "&&" => 2,
-            "==" | "!=" | "<" | "<=" | ">" | ">=" => 3,
-            "+" | "-" => 4,
-            "*" | "/" | "%" => 5,
+            "||" => Precedence::Or,
+            "&&" => Precedence::And,
+            "==" | "!=" | "<" | "<=" | ">" | ">=" => Precedence::Relation,
+            "+" | "-" => Precedence::Addition,
+            "*" | "/" | "%" => Precedence::Multiplication,
             _ => return None,
         },
         _ => return None,
@@ -244,16 +256,14 @@ impl Parser<'_> {
         }
 
         // A chain of conditionals is parsed in a loop, so that it does not count as nested brackets.
-        let mut node = self.parse_binary(1)?;
+        let mut node = self.parse_binary(Precedence::Lowest)?;
         let mut branches = Vec::new();
         while self.eat("?") {
-            branches.push(Branch {
-                offset: self.last_offset(),
-                condition: node,
-                then: self.parse_binary(1)?,
-            });
+            let offset = self.last_offset();
+            let then = self.parse_binary(Precedence::Lowest)?;
+            branches.push(Branch { offset, condition: node, then });
             self.expect(":")?;
-            node = self.parse_binary(1)?;
+            node = self.parse_binary(Precedence::Lowest)?;
         }
         for Branch { offset, condition, then } in branches.into_iter().rev() {
             let depth = condition.depth.max(then.depth).max(node.depth);
@@ -265,16 +275,17 @@ impl Parser<'_> {
         Ok(node)
     }
 
-    /// Parses a binary expression whose operators have at least the precedence `min_precedence`.
-    fn parse_binary(&mut self, min_precedence: u8) -> Result<Node, CompileIssue> {
+    /// Parses a binary expression whose operators bind more tightly than `outer`. An operator of the same
+    /// precedence is left to the caller, which makes all of them left-associative.
+    fn parse_binary(&mut self, outer: Precedence) -> Result<Node, CompileIssue> {
         let mut left = self.parse_unary()?;
         while let Some(token) = self.peek().cloned()
             && let Some(precedence) = precedence(&token)
-            && precedence >= min_precedence
+            && precedence > outer
         {
             self.position += 1;
             let at = self.last_offset();
-            let right = self.parse_binary(precedence + 1)?;
+            let right = self.parse_binary(precedence)?;
             left = self.binary_node(at, &token, left, right)?;
         }
         Ok(left)

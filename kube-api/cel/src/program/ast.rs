@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use crate::program::builtin::BuiltinFunction;
+use crate::program::builtin::{BuiltinFunction, CallStyle};
 use crate::values::value::Value;
 
 /// The maximum depth of the AST.
@@ -54,9 +54,9 @@ impl Expr {
             ExprKind::Negate(_) => "-_",
             ExprKind::Conditional(_) => "_?_:_",
             ExprKind::Binary(operator, _) => operator.name(),
-            ExprKind::Call(function, _) => match function.name() {
-                (name, true) => return Some(format!(".{name}").into()),
-                (name, false) => name,
+            ExprKind::Call(function, _) => match function.style() {
+                CallStyle::Method => return Some(format!(".{}", function.name()).into()),
+                CallStyle::Global => function.name(),
             },
             _ => return None,
         }))

@@ -1,27 +1,50 @@
-//! The table of built-in functions: their names and argument counts.
+//! The table of built-in functions: their names, call styles and argument counts.
 
+use CallStyle::{Global, Method};
+
+/// The syntax with which a function is called.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CallStyle {
+    /// `name(a, b)`
+    Global,
+    /// `a.name(b)`. The receiver counts as the first argument.
+    Method,
+}
+
+/// Defines [`BuiltinFunction`] from rows of the form `Variant: style "name", args [counts];`, so that a variant
+/// cannot lack its name or its lookup.
 macro_rules! functions {
-    ($($function:ident: $name:literal, $method:literal, [$($args:literal)|+];)+) => {
+    ($($function:ident: $style:ident $name:literal, args [$($args:literal)|+];)+) => {
         /// A built-in CEL function. Several variants may share an implementation.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub(crate) enum BuiltinFunction { $($function),+ }
 
         impl BuiltinFunction {
-            /// Every function with its name, whether it is a method, and its allowed argument counts.
-            pub(crate) const ALL: &[(Self, &str, bool, &[usize])] =
-                &[$((Self::$function, $name, $method, &[$($args),+])),+];
+            pub(crate) const ALL: &[Self] = &[$(Self::$function),+];
 
-            /// Returns the function's name and whether it is a method.
-            pub(crate) fn name(self) -> (&'static str, bool) {
+            pub(crate) fn name(self) -> &'static str {
                 match self {
-                    $(Self::$function => ($name, $method)),+
+                    $(Self::$function => $name),+
                 }
             }
 
-            /// Looks up a function by name and argument count. A method's receiver counts as its first argument.
-            pub(crate) fn find(name: &str, method: bool, args: usize) -> Option<Self> {
-                match (name, method, args) {
-                    $(($name, $method, $($args)|+) => Some(Self::$function),)+
+            pub(crate) fn style(self) -> CallStyle {
+                match self {
+                    $(Self::$function => $style),+
+                }
+            }
+
+            #[cfg(test)]
+            pub(crate) fn argument_counts(self) -> &'static [usize] {
+                match self {
+                    $(Self::$function => &[$($args),+]),+
+                }
+            }
+
+            /// Looks up a function by name, call style and argument count.
+            pub(crate) fn find(name: &str, style: CallStyle, args: usize) -> Option<Self> {
+                match (name, style, args) {
+                    $(($name, $style, $($args)|+) => Some(Self::$function),)+
                     _ => None,
                 }
             }
@@ -30,129 +53,148 @@ macro_rules! functions {
 }
 
 functions! {
-    Size: "size", false, [1];
-    SizeOf: "size", true, [1];
-    TypeOf: "type", false, [1];
-    ToText: "string", false, [1];
-    ToBytes: "bytes", false, [1];
-    ToInt: "int", false, [1];
-    ToUint: "uint", false, [1];
-    ToDouble: "double", false, [1];
-    ToBool: "bool", false, [1];
-    ToDuration: "duration", false, [1];
-    ToTimestamp: "timestamp", false, [1];
-    Dyn: "dyn", false, [1];
-    Contains: "contains", true, [2];
-    StartsWith: "startsWith", true, [2];
-    EndsWith: "endsWith", true, [2];
-    Matches: "matches", true, [2];
-    MatchesOf: "matches", false, [2];
-    Find: "find", true, [2];
-    FindAll: "findAll", true, [2 | 3];
-    LowerAscii: "lowerAscii", true, [1];
-    UpperAscii: "upperAscii", true, [1];
-    Trim: "trim", true, [1];
-    Split: "split", true, [2 | 3];
-    Join: "join", true, [1 | 2];
-    Replace: "replace", true, [3 | 4];
-    Substring: "substring", true, [2 | 3];
-    CharAt: "charAt", true, [2];
-    IndexOf: "indexOf", true, [2 | 3];
-    LastIndexOf: "lastIndexOf", true, [2 | 3];
-    Format: "format", true, [2];
-    Quote: "strings.quote", false, [1];
-    IsSorted: "isSorted", true, [1];
-    Sum: "sum", true, [1];
-    Min: "min", true, [1];
-    Max: "max", true, [1];
-    Range: "lists.range", false, [1];
-    Slice: "slice", true, [3];
-    Flatten: "flatten", true, [1 | 2];
-    Distinct: "distinct", true, [1];
-    Sort: "sort", true, [1];
-    Reverse: "reverse", true, [1];
-    First: "first", true, [1];
-    Last: "last", true, [1];
-    SetsContains: "sets.contains", false, [2];
-    SetsEquivalent: "sets.equivalent", false, [2];
-    SetsIntersects: "sets.intersects", false, [2];
-    Quantity: "quantity", false, [1];
-    IsQuantity: "isQuantity", false, [1];
-    Semver: "semver", false, [1 | 2];
-    IsSemver: "isSemver", false, [1 | 2];
-    CompareTo: "compareTo", true, [2];
-    IsGreaterThan: "isGreaterThan", true, [2];
-    IsLessThan: "isLessThan", true, [2];
-    Add: "add", true, [2];
-    Sub: "sub", true, [2];
-    Sign: "sign", true, [1];
-    SignOf: "sign", false, [1];
-    IsInteger: "isInteger", true, [1];
-    AsInteger: "asInteger", true, [1];
-    AsApproximateFloat: "asApproximateFloat", true, [1];
-    Major: "major", true, [1];
-    Minor: "minor", true, [1];
-    Patch: "patch", true, [1];
-    Ip: "ip", false, [1];
-    IsIp: "isIP", false, [1];
-    IsCanonical: "ip.isCanonical", false, [1];
-    Family: "family", true, [1];
-    IsUnspecified: "isUnspecified", true, [1];
-    IsLoopback: "isLoopback", true, [1];
-    IsLinkLocalMulticast: "isLinkLocalMulticast", true, [1];
-    IsLinkLocalUnicast: "isLinkLocalUnicast", true, [1];
-    IsGlobalUnicast: "isGlobalUnicast", true, [1];
-    Cidr: "cidr", false, [1];
-    IsCidr: "isCIDR", false, [1];
-    ContainsIp: "containsIP", true, [2];
-    ContainsCidr: "containsCIDR", true, [2];
-    AddressOf: "ip", true, [1];
-    Masked: "masked", true, [1];
-    PrefixLength: "prefixLength", true, [1];
-    Url: "url", false, [1];
-    IsUrl: "isURL", false, [1];
-    GetScheme: "getScheme", true, [1];
-    GetHost: "getHost", true, [1];
-    GetHostname: "getHostname", true, [1];
-    GetPort: "getPort", true, [1];
-    GetEscapedPath: "getEscapedPath", true, [1];
-    GetQuery: "getQuery", true, [1];
-    FormatNamed: "format.named", false, [1];
-    Validate: "validate", true, [2];
-    GetFullYear: "getFullYear", true, [1 | 2];
-    GetMonth: "getMonth", true, [1 | 2];
-    GetDayOfYear: "getDayOfYear", true, [1 | 2];
-    GetDayOfMonth: "getDayOfMonth", true, [1 | 2];
-    GetDate: "getDate", true, [1 | 2];
-    GetDayOfWeek: "getDayOfWeek", true, [1 | 2];
-    GetHours: "getHours", true, [1 | 2];
-    GetMinutes: "getMinutes", true, [1 | 2];
-    GetSeconds: "getSeconds", true, [1 | 2];
-    GetMilliseconds: "getMilliseconds", true, [1 | 2];
-    OptionalOf: "optional.of", false, [1];
-    OptionalOfNonZero: "optional.ofNonZeroValue", false, [1];
-    OptionalNone: "optional.none", false, [0];
-    Unwrap: "optional.unwrap", false, [1];
-    UnwrapOpt: "unwrapOpt", true, [1];
-    HasValue: "hasValue", true, [1];
-    InnerValue: "value", true, [1];
-    OrValue: "orValue", true, [2];
-    Or: "or", true, [2];
-    EscapeKey: "jsonpatch.escapeKey", false, [1];
-    Path: "path", true, [2];
-    Group: "group", true, [2];
-    ServiceAccount: "serviceAccount", true, [3];
-    Resource: "resource", true, [2];
-    Subresource: "subresource", true, [2];
-    Namespace: "namespace", true, [2];
-    Name: "name", true, [2];
-    FieldSelector: "fieldSelector", true, [2];
-    LabelSelector: "labelSelector", true, [2];
-    Check: "check", true, [2];
-    Allowed: "allowed", true, [1];
-    Reason: "reason", true, [1];
-    Errored: "errored", true, [1];
-    Error: "error", true, [1];
+    // Sizes, types and conversions.
+    Size: Global "size", args [1];
+    SizeOf: Method "size", args [1];
+    TypeOf: Global "type", args [1];
+    ToText: Global "string", args [1];
+    ToBytes: Global "bytes", args [1];
+    ToInt: Global "int", args [1];
+    ToUint: Global "uint", args [1];
+    ToDouble: Global "double", args [1];
+    ToBool: Global "bool", args [1];
+    ToDuration: Global "duration", args [1];
+    ToTimestamp: Global "timestamp", args [1];
+    Dyn: Global "dyn", args [1];
+
+    // Strings and regular expressions.
+    Contains: Method "contains", args [2];
+    StartsWith: Method "startsWith", args [2];
+    EndsWith: Method "endsWith", args [2];
+    Matches: Method "matches", args [2];
+    MatchesOf: Global "matches", args [2];
+    Find: Method "find", args [2];
+    FindAll: Method "findAll", args [2 | 3];
+    LowerAscii: Method "lowerAscii", args [1];
+    UpperAscii: Method "upperAscii", args [1];
+    Trim: Method "trim", args [1];
+    Split: Method "split", args [2 | 3];
+    Join: Method "join", args [1 | 2];
+    Replace: Method "replace", args [3 | 4];
+    Substring: Method "substring", args [2 | 3];
+    CharAt: Method "charAt", args [2];
+    IndexOf: Method "indexOf", args [2 | 3];
+    LastIndexOf: Method "lastIndexOf", args [2 | 3];
+    Format: Method "format", args [2];
+    Quote: Global "strings.quote", args [1];
+
+    // Lists and sets.
+    IsSorted: Method "isSorted", args [1];
+    Sum: Method "sum", args [1];
+    Min: Method "min", args [1];
+    Max: Method "max", args [1];
+    Range: Global "lists.range", args [1];
+    Slice: Method "slice", args [3];
+    Flatten: Method "flatten", args [1 | 2];
+    Distinct: Method "distinct", args [1];
+    Sort: Method "sort", args [1];
+    Reverse: Method "reverse", args [1];
+    First: Method "first", args [1];
+    Last: Method "last", args [1];
+    SetsContains: Global "sets.contains", args [2];
+    SetsEquivalent: Global "sets.equivalent", args [2];
+    SetsIntersects: Global "sets.intersects", args [2];
+
+    // Quantities and semantic versions.
+    Quantity: Global "quantity", args [1];
+    IsQuantity: Global "isQuantity", args [1];
+    Semver: Global "semver", args [1 | 2];
+    IsSemver: Global "isSemver", args [1 | 2];
+    CompareTo: Method "compareTo", args [2];
+    IsGreaterThan: Method "isGreaterThan", args [2];
+    IsLessThan: Method "isLessThan", args [2];
+    Add: Method "add", args [2];
+    Sub: Method "sub", args [2];
+    Sign: Method "sign", args [1];
+    SignOf: Global "sign", args [1];
+    IsInteger: Method "isInteger", args [1];
+    AsInteger: Method "asInteger", args [1];
+    AsApproximateFloat: Method "asApproximateFloat", args [1];
+    Major: Method "major", args [1];
+    Minor: Method "minor", args [1];
+    Patch: Method "patch", args [1];
+
+    // IP addresses and CIDRs.
+    Ip: Global "ip", args [1];
+    IsIp: Global "isIP", args [1];
+    IsCanonical: Global "ip.isCanonical", args [1];
+    Family: Method "family", args [1];
+    IsUnspecified: Method "isUnspecified", args [1];
+    IsLoopback: Method "isLoopback", args [1];
+    IsLinkLocalMulticast: Method "isLinkLocalMulticast", args [1];
+    IsLinkLocalUnicast: Method "isLinkLocalUnicast", args [1];
+    IsGlobalUnicast: Method "isGlobalUnicast", args [1];
+    Cidr: Global "cidr", args [1];
+    IsCidr: Global "isCIDR", args [1];
+    ContainsIp: Method "containsIP", args [2];
+    ContainsCidr: Method "containsCIDR", args [2];
+    AddressOf: Method "ip", args [1];
+    Masked: Method "masked", args [1];
+    PrefixLength: Method "prefixLength", args [1];
+
+    // URLs and named formats.
+    Url: Global "url", args [1];
+    IsUrl: Global "isURL", args [1];
+    GetScheme: Method "getScheme", args [1];
+    GetHost: Method "getHost", args [1];
+    GetHostname: Method "getHostname", args [1];
+    GetPort: Method "getPort", args [1];
+    GetEscapedPath: Method "getEscapedPath", args [1];
+    GetQuery: Method "getQuery", args [1];
+    FormatNamed: Global "format.named", args [1];
+    Validate: Method "validate", args [2];
+
+    // Timestamps and durations.
+    GetFullYear: Method "getFullYear", args [1 | 2];
+    GetMonth: Method "getMonth", args [1 | 2];
+    GetDayOfYear: Method "getDayOfYear", args [1 | 2];
+    GetDayOfMonth: Method "getDayOfMonth", args [1 | 2];
+    GetDate: Method "getDate", args [1 | 2];
+    GetDayOfWeek: Method "getDayOfWeek", args [1 | 2];
+    GetHours: Method "getHours", args [1 | 2];
+    GetMinutes: Method "getMinutes", args [1 | 2];
+    GetSeconds: Method "getSeconds", args [1 | 2];
+    GetMilliseconds: Method "getMilliseconds", args [1 | 2];
+
+    // Optional values.
+    OptionalOf: Global "optional.of", args [1];
+    OptionalOfNonZero: Global "optional.ofNonZeroValue", args [1];
+    OptionalNone: Global "optional.none", args [0];
+    Unwrap: Global "optional.unwrap", args [1];
+    UnwrapOpt: Method "unwrapOpt", args [1];
+    HasValue: Method "hasValue", args [1];
+    InnerValue: Method "value", args [1];
+    OrValue: Method "orValue", args [2];
+    Or: Method "or", args [2];
+
+    // JSON patches.
+    EscapeKey: Global "jsonpatch.escapeKey", args [1];
+
+    // The authorizer.
+    Path: Method "path", args [2];
+    Group: Method "group", args [2];
+    ServiceAccount: Method "serviceAccount", args [3];
+    Resource: Method "resource", args [2];
+    Subresource: Method "subresource", args [2];
+    Namespace: Method "namespace", args [2];
+    Name: Method "name", args [2];
+    FieldSelector: Method "fieldSelector", args [2];
+    LabelSelector: Method "labelSelector", args [2];
+    Check: Method "check", args [2];
+    Allowed: Method "allowed", args [1];
+    Reason: Method "reason", args [1];
+    Errored: Method "errored", args [1];
+    Error: Method "error", args [1];
 }
 
 impl BuiltinFunction {

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::compiler::check::signatures;
-use crate::program::builtin::BuiltinFunction;
+use crate::program::builtin::{BuiltinFunction, CallStyle};
 use crate::program::environment::Strictness;
 use crate::{Environment, Scope, Type, Value};
 
@@ -85,9 +85,10 @@ fn type_checker_infers_result_types() {
 
 #[test]
 fn every_function_has_type_signatures() {
-    for (function, name, method, counts) in BuiltinFunction::ALL {
-        let name = format!("{}{name}", if *method { "." } else { "" });
-        for count in *counts {
+    for function in BuiltinFunction::ALL {
+        let prefix = if function.style() == CallStyle::Method { "." } else { "" };
+        let name = format!("{prefix}{}", function.name());
+        for count in function.argument_counts() {
             assert!(
                 signatures::overloads(&name, *count, Strictness::Lenient).count() > 0,
                 "{function:?}, {count}"

@@ -226,7 +226,7 @@ fn undecodable_related_object_is_named_and_not_taken_for_missing() {
 fn summary_links_owners_dependents_and_users() {
     let relations = |target| {
         let summary = evaluate(target, "", |it, observed| {
-            crate::summary::summarize(it, &Value::Null, &TraceOptions::default(), observed)
+            json!(crate::summary::summarize(it, &Value::Null, &TraceOptions::default(), observed))
         });
         let links =
             |it: &Value| Vec::from_iter(items(&it["links"]).iter().map(|link| text(&link["kind"]))).join(" ");

@@ -23,7 +23,7 @@ fn summarize_crash(reason: &str, value: &str, secrets: Option<Vec<Value>>) -> St
         let queries = observed.objects.take_unanswered();
         let logs = observed.logs.take_unanswered();
         if queries.is_empty() && logs.is_empty() {
-            return summary.to_string();
+            return crate::body::to_json(&summary);
         }
 
         for query in queries {
