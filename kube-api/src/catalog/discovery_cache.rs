@@ -8,7 +8,7 @@ use serde_json::Value;
 use sha2::{Digest, Sha512};
 
 use crate::catalog::aggregated::AggregatedApis;
-use crate::catalog::discovery;
+use crate::catalog::discovery::{self, DiscoveryRoot};
 use crate::catalog::openapi::Document;
 
 /// The encoded aggregated discovery documents of `/apis` and `/api` in each format, built on first use.
@@ -18,25 +18,47 @@ pub(crate) struct DiscoveryCache {
     named_groups: DocumentPerFormat,
 }
 
-/// One document for each format, in the order of [`ResponseFormat::ALL`].
-type DocumentPerFormat = [OnceLock<Document>; ResponseFormat::ALL.len()];
-
 impl DiscoveryCache {
-    /// Returns the aggregated discovery document for `/api` if `core` is set, otherwise for `/apis`.
+    /// Returns the aggregated discovery document at `root`.
     pub(crate) fn aggregated(
         &self,
         kinds: &Kinds,
         apis: &AggregatedApis,
-        core: bool,
+        root: DiscoveryRoot,
         format: ResponseFormat,
     ) -> &Document {
-        let slots = if core { &self.core_group } else { &self.named_groups };
-        let at = ResponseFormat::ALL.iter().position(|candidate| *candidate == format).unwrap_or_default();
-        slots[at].get_or_init(|| Document::encode(&discovery::aggregated(kinds, apis, core), format))
+        let documents = match root {
+            DiscoveryRoot::CoreGroup => &self.core_group,
+            DiscoveryRoot::NamedGroups => &self.named_groups,
+        };
+        documents
+            .get(format)
+            .get_or_init(|| Document::encode(&discovery::aggregated(kinds, apis, root), format))
+    }
+}
+
+/// One document in each response format.
+#[derive(Debug, Default)]
+struct DocumentPerFormat {
+    json: OnceLock<Document>,
+    yaml: OnceLock<Document>,
+    protobuf: OnceLock<Document>,
+    cbor: OnceLock<Document>,
+}
+
+impl DocumentPerFormat {
+    fn get(&self, format: ResponseFormat) -> &OnceLock<Document> {
+        match format {
+            ResponseFormat::Json => &self.json,
+            ResponseFormat::Yaml => &self.yaml,
+            ResponseFormat::Protobuf => &self.protobuf,
+            ResponseFormat::Cbor => &self.cbor,
+        }
     }
 }
 
 impl Document {
+    /// Encodes a discovery document, as JSON if `format` has no other encoding for it, and hashes it for its ETag.
     pub(crate) fn encode(value: &Value, format: ResponseFormat) -> Self {
         let bytes = format.encode(value).unwrap_or_else(|| value.to_string().into());
         Self { hash: hex::encode_upper(Sha512::digest(&bytes)), bytes }

@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::graceful::is_ready_for_removal;
 use super::quota_write::ConditionalWrite;
 use super::readable::check_encoded;
-use super::{Registry, ResourceRequestContext, WriteResult};
+use super::{ABSENT_REVISION, Registry, ResourceRequestContext, WriteResult};
 
 /// The lease ID of an object that does not expire.
 const NO_LEASE: i64 = 0;
@@ -33,6 +33,16 @@ pub(super) struct AdmittedWrite<'d> {
 struct DecodedChange {
     old: Option<Value>,
     new: Option<Value>,
+}
+
+/// The effect that a write would have if it were performed.
+#[derive(Debug, Clone, Copy)]
+enum DryRunOutcome {
+    /// A concurrent write came first.
+    Conflict,
+    Create,
+    /// The write would replace the object that is stored at this revision.
+    Update(Revision),
 }
 
 impl Registry {
@@ -76,11 +86,15 @@ impl Registry {
         let is_unchanged =
             stored.is_some_and(|stored| object::eq_ignoring_field_order(&stored.bytes, &bytes));
         if dry_run || (is_unchanged && !self.needs_reencryption(subject).await?) {
-            let revision = Box::pin(self.dry_run_write(subject, stored, change)).await?;
+            let outcome = Box::pin(self.dry_run_write(subject, stored, change)).await?;
             if needs_read_back {
-                response = self.as_read_back(kind, bytes, 0).await.unwrap_or(response);
+                response = self.as_read_back(kind, bytes, None).await.unwrap_or(response);
             }
-            return Ok(revision.map(|revision| WriteResult::new(response, revision)));
+            return Ok(match outcome {
+                DryRunOutcome::Conflict => None,
+                DryRunOutcome::Create => Some(WriteResult::unversioned(response)),
+                DryRunOutcome::Update(revision) => Some(WriteResult::new(response, revision)),
+            });
         }
 
         if is_finalized && let Some(stored) = stored {
@@ -94,7 +108,7 @@ impl Registry {
         if !needs_read_back {
             return Ok(Some(WriteResult::new(bytes, revision)));
         }
-        let response = self.as_read_back(kind, bytes, revision).await.unwrap_or(response);
+        let response = self.as_read_back(kind, bytes, Some(revision)).await.unwrap_or(response);
         Ok(Some(WriteResult::new(response, revision)))
     }
 
@@ -107,24 +121,27 @@ impl Registry {
         if is_needed { objects } else { T::default() }
     }
 
-    /// Checks a write without performing it. Returns the object's unchanged revision, or `None` on a conflict.
+    /// Checks a write without performing it.
     async fn dry_run_write(
         &self,
         subject: &ResourceRequestContext,
         stored: Option<&StoredObject>,
         change: DecodedChange,
-    ) -> Result<Option<Revision>> {
+    ) -> Result<DryRunOutcome> {
         // No transaction compares revisions here, so a read has to find the conflict.
         let has_conflict = match stored {
             Some(stored) => self.is_outdated(subject, stored).await?,
             None => self.find(&subject.kind, &subject.namespace, &subject.name).await?.is_some(),
         };
         if has_conflict {
-            return Ok(None);
+            return Ok(DryRunOutcome::Conflict);
         }
 
         self.check_quota(subject, change.old.as_ref(), change.new.as_ref()).await?;
-        Ok(Some(stored.map_or(0, |stored| stored.revision)))
+        match stored {
+            Some(stored) => Ok(DryRunOutcome::Update(stored.revision)),
+            None => Ok(DryRunOutcome::Create),
+        }
     }
 
     /// Deletes an object whose last finalizer an update removes. Returns `None` on a conflict.
@@ -171,7 +188,7 @@ impl Registry {
         mut bytes: Bytes,
         change: DecodedChange,
     ) -> Result<Option<(Bytes, Revision)>> {
-        let expected_revision = stored.map_or(0, |stored| stored.revision);
+        let expected_revision = stored.map_or(ABSENT_REVISION, |stored| stored.revision);
         let lease = match stored {
             Some(stored) => stored.lease,
             None if subject.kind.rules.lifecycle().expires => self.event_lease().await?,

@@ -135,7 +135,9 @@ impl Registry {
         };
 
         // A `Status` has no resourceVersion.
-        let revision = if returns_object { revision } else { 0 };
+        if !returns_object {
+            return Ok(Some(WriteResult::unversioned(response)));
+        }
         Ok(Some(WriteResult::new(response, revision)))
     }
 

@@ -92,6 +92,9 @@ pub(crate) use write_result::WriteResult;
 /// The maximum time that a CRD write waits for the CRD to be served.
 const CRD_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The `mod_revision` that the store, like etcd, gives to a key that does not exist.
+const ABSENT_REVISION: Revision = 0;
+
 /// The registry that performs the API server's writes. Dereferences to the [`ApiStateReader`], which serves reads.
 #[derive(Debug)]
 pub(crate) struct Registry {
@@ -113,12 +116,21 @@ pub(crate) struct Registry {
     pub(crate) crd_revision: watch::Sender<Revision>,
     /// The UIDs of the CRDs whose custom resources are being deleted.
     pub(crate) finalizing_crds: Mutex<HashSet<String>>,
-    /// How often each APIService has become unavailable, by its name and the reason.
-    pub(crate) apiservice_outages: Mutex<BTreeMap<[String; 2], u64>>,
+    /// The number of times that each APIService has become unavailable, for each reason.
+    pub(crate) apiservice_outages: Mutex<BTreeMap<ApiServiceOutage, u64>>,
     /// A handle for work that outlives a request. It is set by [`Registry::into_shared`].
     this: Weak<Self>,
     /// Stops the background tasks when the registry is dropped.
     _stop: DropGuard,
+}
+
+/// The labels of one series in the metric of APIService outages.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ApiServiceOutage {
+    /// The name of the APIService.
+    pub(crate) name: String,
+    /// The reason in its `Available` condition.
+    pub(crate) reason: String,
 }
 
 /// The object that a request addresses, and the requesting user.

@@ -44,7 +44,7 @@ impl Registry {
         }
 
         let status = status::success(&subject.target(), "");
-        Ok(WriteResult::new(status.to_string().into(), 0))
+        Ok(WriteResult::unversioned(status.to_string().into()))
     }
 
     /// Returns the object's revision without reading its value, which may fail to decrypt.

@@ -43,13 +43,19 @@ impl Registry {
     ///
     /// Returns `None` if that cannot be determined. The write does not fail for it: the caller responds with the
     /// admitted object instead.
-    pub(super) async fn as_read_back(&self, kind: &Kind, value: Bytes, revision: Revision) -> Option<Bytes> {
+    pub(super) async fn as_read_back(
+        &self,
+        kind: &Kind,
+        value: Bytes,
+        revision: Option<Revision>,
+    ) -> Option<Bytes> {
         let is_served_as_stored = kind.rules.reading() == 0;
         if is_served_as_stored {
             return if kind.is_storage_version() { Some(value) } else { None };
         }
 
-        let stored = StoredObject::from(KeyValue { value, mod_revision: revision, ..KeyValue::default() });
+        let mod_revision = revision.unwrap_or(super::ABSENT_REVISION);
+        let stored = StoredObject::from(KeyValue { value, mod_revision, ..KeyValue::default() });
         if kind.converter().is_some() {
             let stored = Box::pin(self.convert_stored(kind, stored)).await.ok()?;
             return stored.converted;

@@ -11,8 +11,9 @@ use serde_json::Value;
 pub(crate) struct WriteResult {
     /// The encoded object as clients see it, or a `Status`.
     pub(crate) bytes: Bytes,
-    /// The store revision, or 0 if nothing is stored.
-    pub(crate) revision: Revision,
+    /// The object's resourceVersion. `None` for a `Status`, and for the dry run of a create.
+    pub(crate) revision: Option<Revision>,
+    /// Whether the write created the object.
     pub(crate) created: bool,
     /// Whether the object still exists after a delete request.
     pub(crate) is_terminating: bool,
@@ -20,14 +21,20 @@ pub(crate) struct WriteResult {
 }
 
 impl WriteResult {
-    /// Creates a result from an object that is encoded without its resourceVersion.
+    /// Creates a result from an object that is encoded without its resourceVersion, and adds `revision` as that.
     pub(super) fn new(encoded: Bytes, revision: Revision) -> Self {
-        let bytes = if revision == 0 { encoded } else { VersionedObject::new(encoded, revision).line() };
-        Self { bytes, revision, created: false, is_terminating: false, warnings: Vec::new() }
+        let bytes = VersionedObject::new(encoded, revision).line();
+        Self { revision: Some(revision), ..Self::unversioned(bytes) }
+    }
+
+    /// Creates a result whose body has no resourceVersion: a `Status`, or an object that was never stored.
+    pub(super) fn unversioned(bytes: Bytes) -> Self {
+        Self { bytes, revision: None, created: false, is_terminating: false, warnings: Vec::new() }
     }
 
     /// Decodes the response body.
     pub(crate) fn object(&self) -> Value {
+        // The server has encoded these bytes itself, so they are valid JSON.
         nesting::parse(&self.bytes).unwrap_or_default()
     }
 

@@ -90,7 +90,9 @@ impl ApiServerState {
         };
 
         // A client that has written a CRD can use its resource as soon as it has the response.
-        self.registry.wait_for_crd(&subject.kind, written.revision).await;
+        if let Some(revision) = written.revision {
+            self.registry.wait_for_crd(&subject.kind, revision).await;
+        }
 
         let code = if written.created { StatusCode::CREATED } else { StatusCode::OK };
         let mut response = self.object_response(call, subject, code, written.bytes)?;

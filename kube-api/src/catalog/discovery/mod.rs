@@ -11,6 +11,31 @@ use crate::catalog::aggregated::AggregatedApis;
 #[cfg(test)]
 mod tests;
 
+/// One of the two paths that serve an aggregated discovery document.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum DiscoveryRoot {
+    /// `/api`, which lists only the core group.
+    CoreGroup,
+    /// `/apis`, which lists all other groups.
+    NamedGroups,
+}
+
+impl DiscoveryRoot {
+    /// Returns the root at the path with these segments, if there is one.
+    pub(crate) fn from_path(segments: &[&str]) -> Option<Self> {
+        match segments {
+            ["api"] => Some(Self::CoreGroup),
+            ["apis"] => Some(Self::NamedGroups),
+            _ => None,
+        }
+    }
+
+    /// Returns the root that lists an API group.
+    pub(crate) fn for_group(group: &str) -> Self {
+        if group.is_empty() { Self::CoreGroup } else { Self::NamedGroups }
+    }
+}
+
 /// `/api`: the versions of the core group. `address` is how clients reach the server, `host:port`.
 pub(crate) fn api_versions(address: &str) -> Value {
     json!({
@@ -126,13 +151,13 @@ fn subresource_entries(kind: &Kind) -> impl Iterator<Item = Value> {
     })
 }
 
-/// Builds the aggregated discovery response (`APIGroupDiscoveryList`), including the aggregated APIs in `apis`: for
-/// `/api` if `core` is set, otherwise for `/apis`.
-pub(crate) fn aggregated(kinds: &Kinds, apis: &AggregatedApis, core: bool) -> Value {
-    let groups = if core {
-        vec![GroupVersion { group: String::new(), versions: vec!["v1".to_owned()] }]
-    } else {
-        apis.groups(kinds)
+/// Builds the aggregated discovery response (`APIGroupDiscoveryList`), including the aggregated APIs in `apis`.
+pub(crate) fn aggregated(kinds: &Kinds, apis: &AggregatedApis, root: DiscoveryRoot) -> Value {
+    let groups = match root {
+        DiscoveryRoot::CoreGroup => {
+            vec![GroupVersion { group: String::new(), versions: vec!["v1".to_owned()] }]
+        }
+        DiscoveryRoot::NamedGroups => apis.groups(kinds),
     };
 
     let mut by_group: HashMap<&str, Vec<&Kind>> = HashMap::new();

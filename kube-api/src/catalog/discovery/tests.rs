@@ -15,10 +15,10 @@ fn discovery_lists_resources_with_subresources() {
 
 #[test]
 fn aggregated_discovery_lists_all_groups() {
-    let core = aggregated(Kinds::builtin(), &AggregatedApis::default(), true);
+    let core = aggregated(Kinds::builtin(), &AggregatedApis::default(), DiscoveryRoot::CoreGroup);
     assert_eq!(core["items"].as_array().unwrap().len(), 1);
     assert_eq!(core["items"][0]["versions"][0]["resources"][0]["resource"], "bindings");
-    let groups = aggregated(Kinds::builtin(), &AggregatedApis::default(), false);
+    let groups = aggregated(Kinds::builtin(), &AggregatedApis::default(), DiscoveryRoot::NamedGroups);
     assert_eq!(groups["items"][0]["metadata"]["name"], "apiregistration.k8s.io");
     let listed = group_list(&Kinds::builtin().groups());
     assert_eq!(groups["items"].as_array().unwrap().len(), listed["groups"].as_array().unwrap().len());

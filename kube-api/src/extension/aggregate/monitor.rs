@@ -20,7 +20,7 @@ use crate::catalog::aggregated::backend::ApiBackend;
 use crate::catalog::aggregated::documents::AggregatedApiDocuments;
 use crate::catalog::aggregated::remote::{ExtensionServerDialer, RemoteBackend, ServiceReference};
 use crate::catalog::view::{StaticGroupResource, follow};
-use crate::registry::Registry;
+use crate::registry::{ApiServiceOutage, Registry};
 
 /// The interval between availability checks of a healthy API.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
@@ -196,5 +196,7 @@ fn count_outage(registry: &Registry, name: &str, reason: &str) {
     if outages.len() >= MAX_OUTAGE_SERIES {
         outages.clear();
     }
-    *outages.entry([name.to_owned(), reason.to_owned()]).or_default() += 1;
+
+    let outage = ApiServiceOutage { name: name.to_owned(), reason: reason.to_owned() };
+    *outages.entry(outage).or_default() += 1;
 }

@@ -38,25 +38,29 @@ pub(super) fn builtin_resources(document: &Value) -> Vec<PeerResource> {
 }
 
 /// Adds a resource to a discovery document, unless it is listed already. New groups come last.
-pub(super) fn merge(document: &mut Value, resource: &PeerResource) -> Option<()> {
-    let group = json!({"metadata": {"name": resource.group}, "versions": []});
-    let group = find_or_push(document.get_mut("items")?, "/metadata/name", group)?;
-    let version = json!({"version": resource.version, "resources": [], "freshness": "Current"});
-    let version = find_or_push(group.get_mut("versions")?, "/version", version)?;
-    find_or_push(version.get_mut("resources")?, "/resource", resource.entry.clone())?;
-    group
-        .get_mut("versions")?
-        .as_array_mut()?
-        .sort_by_key(|version| version_priority(text(version, "/version")));
-    Some(())
+///
+/// A document, group or version that lacks its list of children is left as it is.
+pub(super) fn merge(document: &mut Value, resource: &PeerResource) {
+    let Some(Value::Array(groups)) = document.get_mut("items") else { return };
+    let empty_group = json!({"metadata": {"name": resource.group}, "versions": []});
+    let group = find_or_push(groups, "/metadata/name", empty_group);
+
+    let Some(Value::Array(versions)) = group.get_mut("versions") else { return };
+    let empty_version = json!({"version": resource.version, "resources": [], "freshness": "Current"});
+    let version = find_or_push(versions, "/version", empty_version);
+
+    let Some(Value::Array(resources)) = version.get_mut("resources") else { return };
+    find_or_push(resources, "/resource", resource.entry.clone());
+
+    // Clients take a group's first version as the preferred one, so an added version cannot stay at the end.
+    versions.sort_by_key(|version| version_priority(text(version, "/version")));
 }
 
-/// Returns the item of a list with the same `key` as `item`, which is appended if there is none.
-fn find_or_push<'l>(items: &'l mut Value, key: &str, item: Value) -> Option<&'l mut Value> {
-    let items = items.as_array_mut()?;
-    match items.iter().position(|existing| text(existing, key) == text(&item, key)) {
-        Some(index) => items.get_mut(index),
-        None => Some(items.push_mut(item)),
+/// Returns the item that has the same text at `pointer` as `item`. Appends `item` if there is none.
+fn find_or_push<'l>(items: &'l mut Vec<Value>, pointer: &str, item: Value) -> &'l mut Value {
+    match items.iter().position(|existing| text(existing, pointer) == text(&item, pointer)) {
+        Some(index) => &mut items[index],
+        None => items.push_mut(item),
     }
 }
 
@@ -87,7 +91,7 @@ mod tests {
             ("example.com", &[("v1", &["d"])]),
         ]);
         for resource in builtin_resources(&peer) {
-            merge(&mut local, &resource).unwrap();
+            merge(&mut local, &resource);
         }
         let expected = document(&[
             ("apps", &[("v1", &["a"]), ("v1beta1", &["a", "b"])]),

@@ -25,6 +25,7 @@ use serde_json::{Value, json};
 use crate::catalog::ServedApiCatalog;
 use crate::catalog::aggregated::remote::{ExtensionServerDialer, RemoteBackend};
 use crate::catalog::aggregated::{AggregatedApi, ProxyClientCertificate};
+use crate::catalog::discovery::DiscoveryRoot;
 use crate::net::egress::EgressType;
 use crate::net::node::TcpConnector;
 use crate::net::outbound::bundle_verifier;
@@ -114,15 +115,18 @@ impl PeerProxy {
     }
 
     /// Returns the aggregated discovery of `/api` or `/apis` with the peers' resources, or `None` if they add none.
-    pub(crate) fn merged_discovery(&self, local: &ServedApiCatalog, is_core: bool) -> Option<Value> {
+    pub(crate) fn merged_discovery(&self, local: &ServedApiCatalog, root: DiscoveryRoot) -> Option<Value> {
         let peers = self.peers();
-        let resources = peers.iter().flat_map(|peer| &peer.resources);
-        let resources: Vec<_> = resources.filter(|resource| resource.group.is_empty() == is_core).collect();
+        let resources: Vec<_> = peers
+            .iter()
+            .flat_map(|peer| &peer.resources)
+            .filter(|resource| DiscoveryRoot::for_group(&resource.group) == root)
+            .collect();
         if resources.is_empty() {
             return None;
         }
 
-        let mut document = crate::catalog::discovery::aggregated(&local.kinds, &local.apis, is_core);
+        let mut document = crate::catalog::discovery::aggregated(&local.kinds, &local.apis, root);
         for resource in resources {
             discovery::merge(&mut document, resource);
         }

@@ -5,13 +5,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use kube_api_pki::pki::Identity;
 use kube_shared_transport::Verifier;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{PrivateKeyDer, ServerName};
+use rustls::pki_types::ServerName;
 
 use super::{Connection, NodeConnector, Target, TcpConnector};
 use crate::net::egress::EgressType;
 use crate::net::read_ahead::ReadAhead;
-use crate::net::serve::{IdentityFiles, TlsError, certificates};
+use crate::net::serve::{IdentityFiles, TlsError, certificates, private_key};
 
 /// The timeout for the TCP connection and TLS handshake with a kubelet.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -47,13 +46,10 @@ impl TlsConnector {
 
     fn with_verifier(identity: &Identity, verifier: Verifier) -> Result<Self, TlsError> {
         let chain = certificates(&identity.cert_pem, "the client certificate")?;
-        let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes())
-            .map_err(|_| TlsError::Pem { what: "the client key" })?;
+        let key = private_key(&identity.key_pem, "the client key")?;
 
-        let config = verifier
-            .client_config()
-            .and_then(|builder| builder.with_client_auth_cert(chain, key))
-            .map_err(|error| TlsError::Mismatch(error.into()))?;
+        let builder = verifier.client_config().map_err(TlsError::from_rustls)?;
+        let config = builder.with_client_auth_cert(chain, key).map_err(TlsError::from_rustls)?;
         Ok(Self { tls: Arc::new(config).into() })
     }
 

@@ -1,3 +1,8 @@
+//! The request extensions that describe a connection's client certificate.
+
+use std::sync::Arc;
+
+use jiff::Timestamp;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// The subject attribute that holds a user's UID.
@@ -12,36 +17,19 @@ pub struct ClientCertificate {
     pub organizations: Vec<String>,
 }
 
-/// A request extension with the expiry, credential ID and user UID of the client certificate.
-#[derive(Clone, Debug)]
-pub(crate) struct CertificateInfo {
-    /// The certificate's expiry, in seconds since the Unix epoch.
-    pub(crate) not_after: i64,
-    /// The credential ID, which distinguishes a user's certificates in the audit log.
-    pub(crate) id: std::sync::Arc<str>,
-    /// The user's UID; empty if the subject has none. `None` if it has several, or an empty or unreadable one.
-    pub(crate) uid: Option<String>,
-}
+impl ClientCertificate {
+    /// Parses a DER certificate. Returns `None` if it is malformed or has no common name.
+    pub fn parse(der: &[u8]) -> Option<Self> {
+        let certificate = parse_x509(der)?;
+        let subject = certificate.subject();
 
-impl CertificateInfo {
-    pub(super) fn from_der(der: &[u8]) -> Option<Self> {
-        let (_, certificate) = X509Certificate::from_der(der).ok()?;
-        let digest = ring::digest::digest(&ring::digest::SHA256, der);
+        // An attribute that is not a string cannot name a user or a group.
+        let common_name = subject.iter_common_name().next()?.as_str().ok()?;
+        let organizations = subject.iter_organization().filter_map(|attribute| attribute.as_str().ok());
         Some(Self {
-            not_after: certificate.validity().not_after.timestamp(),
-            id: format!("X509SHA256={}", hex::encode(digest)).into(),
-            uid: user_uid(&certificate),
+            common_name: common_name.to_owned(),
+            organizations: organizations.map(str::to_owned).collect(),
         })
-    }
-}
-
-fn user_uid(certificate: &X509Certificate<'_>) -> Option<String> {
-    let mut uids =
-        certificate.subject().iter_attributes().filter(|it| it.attr_type().to_id_string() == UID_OID);
-    match (uids.next(), uids.next()) {
-        (None, _) => Some(String::new()),
-        (Some(uid), None) => uid.as_str().ok().filter(|uid| !uid.is_empty()).map(str::to_owned),
-        (Some(_), Some(_)) => None,
     }
 }
 
@@ -49,16 +37,70 @@ fn user_uid(certificate: &X509Certificate<'_>) -> Option<String> {
 #[derive(Clone, Debug)]
 pub(crate) struct FrontProxyCertificate(pub(crate) ClientCertificate);
 
-impl ClientCertificate {
-    /// Parses a DER certificate. Returns `None` if it is malformed or has no common name.
-    pub fn parse(der: &[u8]) -> Option<Self> {
-        let (_, certificate) = X509Certificate::from_der(der).ok()?;
-        let subject = certificate.subject();
-        let common_name = subject.iter_common_name().next()?.as_str().ok()?.to_owned();
-        let organizations =
-            subject.iter_organization().filter_map(|o| o.as_str().ok().map(str::to_owned)).collect();
-        Some(Self { common_name, organizations })
+/// A request extension with the expiry, credential ID and user UID of the client certificate.
+#[derive(Clone, Debug)]
+pub(crate) struct CertificateInfo {
+    /// The expiry, in seconds since the Unix epoch. A [`Timestamp`] cannot hold the last second of the year 9999,
+    /// which RFC 5280 assigns to certificates that do not expire.
+    not_after: i64,
+    /// The credential ID, which distinguishes a user's certificates in the audit log.
+    pub(crate) id: Arc<str>,
+    /// The user's UID, if the subject has one.
+    pub(crate) uid: Result<Option<String>, InvalidUidError>,
+}
+
+/// The reason why the UID in a certificate's subject cannot be used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum InvalidUidError {
+    #[error("the subject has several UIDs")]
+    Several,
+    #[error("the subject's UID is not a string")]
+    NotAString,
+    #[error("the subject's UID is empty")]
+    Empty,
+}
+
+impl CertificateInfo {
+    /// Parses a DER certificate. Returns `None` if it is malformed.
+    pub(super) fn from_der(der: &[u8]) -> Option<Self> {
+        let certificate = parse_x509(der)?;
+        let digest = ring::digest::digest(&ring::digest::SHA256, der);
+        Some(Self {
+            not_after: certificate.validity().not_after.timestamp(),
+            id: format!("X509SHA256={}", hex::encode(digest)).into(),
+            uid: user_uid(&certificate),
+        })
     }
+
+    /// Returns the seconds until the certificate expires, which are negative once it has expired.
+    pub(crate) fn remaining_seconds(&self, now: Timestamp) -> i64 {
+        self.not_after - now.as_second()
+    }
+}
+
+fn parse_x509(der: &[u8]) -> Option<X509Certificate<'_>> {
+    match X509Certificate::from_der(der) {
+        Ok((_, certificate)) => Some(certificate),
+        Err(error) => {
+            tracing::debug!(%error, "ignoring a client certificate that cannot be parsed");
+            None
+        }
+    }
+}
+
+fn user_uid(certificate: &X509Certificate<'_>) -> Result<Option<String>, InvalidUidError> {
+    let attributes = certificate.subject().iter_attributes();
+    let mut uids = attributes.filter(|attribute| attribute.attr_type().to_id_string() == UID_OID);
+    let Some(attribute) = uids.next() else { return Ok(None) };
+    if uids.next().is_some() {
+        return Err(InvalidUidError::Several);
+    }
+
+    let Ok(uid) = attribute.as_str() else { return Err(InvalidUidError::NotAString) };
+    if uid.is_empty() {
+        return Err(InvalidUidError::Empty);
+    }
+    Ok(Some(uid.to_owned()))
 }
 
 #[cfg(test)]
@@ -67,7 +109,12 @@ mod tests {
 
     #[test]
     fn client_certificate_subject_gives_user_uid() {
-        for (given, expected) in [(None, Some("")), (Some("42"), Some("42")), (Some(""), None)] {
+        let cases = [
+            (None, Ok(None)),
+            (Some("42"), Ok(Some("42".to_owned()))),
+            (Some(""), Err(InvalidUidError::Empty)),
+        ];
+        for (given, expected) in cases {
             let mut params = rcgen::CertificateParams::default();
             if let Some(uid) = given {
                 let oid = rcgen::DnType::CustomDnType(vec![1, 3, 6, 1, 4, 1, 57683, 2]);
@@ -76,7 +123,7 @@ mod tests {
             let certificate = params
                 .self_signed(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
                 .unwrap();
-            assert_eq!(CertificateInfo::from_der(certificate.der()).unwrap().uid.as_deref(), expected);
+            assert_eq!(CertificateInfo::from_der(certificate.der()).unwrap().uid, expected);
         }
     }
 }

@@ -57,8 +57,8 @@ pub(crate) use connection::ListenerShutdown;
 pub use files::TlsFiles;
 pub use front_proxy::FrontProxies;
 pub use identity_files::IdentityFiles;
-pub(crate) use tls::certificates;
 pub use tls::{TlsError, TlsLimits, tls_config};
+pub(crate) use tls::{certificates, private_key};
 
 use crate::net::log_throttle::LogThrottle;
 use crate::net::turnstile::{Turnstile, next_round};

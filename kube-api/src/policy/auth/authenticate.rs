@@ -81,7 +81,14 @@ impl Authenticator {
             let mut user =
                 User::new(certificate.common_name.clone(), certificate.organizations.iter().cloned());
             if let Some(CertificateInfo { id, uid, .. }) = parts.extensions.get() {
-                user.uid = uid.clone().ok_or(Error::Unauthorized)?;
+                match uid {
+                    Ok(Some(uid)) => user.uid.clone_from(uid),
+                    Ok(None) => {}
+                    Err(error) => {
+                        tracing::debug!(%error, "client certificate authentication failed");
+                        return Err(Error::Unauthorized);
+                    }
+                }
                 user.extra
                     .insert("authentication.kubernetes.io/credential-id".to_owned(), vec![id.to_string()]);
             }

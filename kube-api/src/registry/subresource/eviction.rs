@@ -166,8 +166,10 @@ async fn mark_and_delete(
             .await?;
 
         // The precondition has held, and the condition has given the pod a new resourceVersion.
-        if deletion.version.is_some() {
-            deletion.version = Some(marked.revision.to_string());
+        if deletion.version.is_some()
+            && let Some(revision) = marked.revision
+        {
+            deletion.version = Some(revision.to_string());
         }
     }
 

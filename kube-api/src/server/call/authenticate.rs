@@ -10,7 +10,7 @@ use crate::net::serve::CertificateInfo;
 /// Returns the user who has sent the request.
 pub(super) async fn step(server: &ApiServerState, parts: &mut Parts) -> Result<User> {
     if let Some(certificate) = parts.extensions.get::<CertificateInfo>() {
-        let remaining_seconds = certificate.not_after - server.registry.config.clock.now().as_second();
+        let remaining_seconds = certificate.remaining_seconds(server.registry.config.clock.now());
         server.metrics.observe_certificate_lifetime(remaining_seconds);
     }
 

@@ -129,8 +129,8 @@ impl StorageMetricsCollector {
         let help = "Number of times that an APIService has become unavailable";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
 
-        for ([service, reason], count) in self.0.apiservice_outages.lock().iter() {
-            let labels = [("name", service.as_str()), ("reason", reason.as_str())];
+        for (outage, count) in self.0.apiservice_outages.lock().iter() {
+            let labels = [("name", outage.name.as_str()), ("reason", outage.reason.as_str())];
             ConstCounter::new(*count).encode(family.encode_family(&labels)?)?;
         }
         Ok(())

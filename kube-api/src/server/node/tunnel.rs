@@ -65,9 +65,9 @@ impl ApiServerState {
     }
 
     fn certificate_lifetime(&self, extensions: &Extensions) -> Duration {
-        let Some(CertificateInfo { not_after, .. }) = extensions.get() else { return Duration::MAX };
-        let seconds = not_after - self.registry.config.clock.now().as_second();
-        Duration::from_secs(seconds.try_into().unwrap_or_default())
+        let Some(certificate) = extensions.get::<CertificateInfo>() else { return Duration::MAX };
+        let seconds = certificate.remaining_seconds(self.registry.config.clock.now());
+        Duration::from_secs(seconds.max(0).unsigned_abs())
     }
 }
 

@@ -12,8 +12,9 @@ use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::map_mut;
 
 use super::not_found;
+use crate::catalog::ServedApiCatalog;
+use crate::catalog::discovery::{self, DiscoveryRoot};
 use crate::catalog::openapi::Document;
-use crate::catalog::{ServedApiCatalog, discovery};
 use crate::server::call::ApiRequest;
 use crate::server::{ApiServerState, respond};
 
@@ -64,11 +65,10 @@ impl ApiServerState {
         catalog: &ServedApiCatalog,
         segments: &[&str],
     ) -> Result<Response<Body>> {
-        if matches!(segments, ["api" | "apis"])
+        if let Some(root) = DiscoveryRoot::from_path(segments)
             && let Some(encoding) = self.accepted_aggregated_encoding(call)
         {
-            let is_core = segments == ["api"];
-            return Ok(self.aggregated_discovery(call, catalog, is_core, encoding));
+            return Ok(self.aggregated_discovery(call, catalog, root, encoding));
         }
 
         let kinds = &catalog.kinds;
@@ -111,18 +111,17 @@ impl ApiServerState {
         &self,
         call: &ApiRequest,
         catalog: &ServedApiCatalog,
-        is_core: bool,
+        root: DiscoveryRoot,
         encoding: AggregatedEncoding,
     ) -> Response<Body> {
         let mut response = if let Some(peers) = &self.peers
             && !asks_for_local_discovery(call)
-            && let Some(merged) = peers.merged_discovery(catalog, is_core)
+            && let Some(merged) = peers.merged_discovery(catalog, root)
         {
             let document = Document::encode(&merged, encoding.format);
             self.respond_with_etag(call, &document, encoding.content_type)
         } else {
-            let document =
-                catalog.discovery.aggregated(&catalog.kinds, &catalog.apis, is_core, encoding.format);
+            let document = catalog.discovery.aggregated(&catalog.kinds, &catalog.apis, root, encoding.format);
             self.respond_with_etag(call, document, encoding.content_type)
         };
         response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("public"));
