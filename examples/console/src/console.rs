@@ -8,10 +8,10 @@ use futures::future::BoxFuture;
 use http::{HeaderValue, Method, Request, Response, header};
 use http_body_util::{BodyExt, Limited};
 use kube::Client;
-use serde_json::json;
+use serde::Serialize;
 use tokio::sync::Semaphore;
 
-use crate::body::{Body, full_body};
+use crate::body::{Body, full_body, to_json};
 use crate::error::{ConsoleError, Result, invalid};
 use crate::{Access, assets, calls, terminal};
 
@@ -132,8 +132,13 @@ where
     }
 }
 
+#[derive(Serialize)]
+struct ErrorBody {
+    error: String,
+}
+
 fn error_response(error: &ConsoleError) -> Response<Body> {
-    let body = json!({"error": error.to_string()}).to_string();
+    let body = to_json(&ErrorBody { error: error.to_string() });
     let mut response = respond(calls::JSON, full_body(body));
     *response.status_mut() = error.status();
     response

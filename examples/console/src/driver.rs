@@ -113,8 +113,8 @@ async fn read_objects(client: &Client, query: Query) -> Option<Page> {
 
     // The first page of a list is enough to find a cause.
     if query.name.is_empty() {
-        let (list, next) = target.page(client, JSON, "").await.ok()?;
-        return Some(Page { objects: take_items(list), is_truncated: !next.is_empty() });
+        let page = target.page(client, JSON, None).await.ok()?;
+        return Some(Page { objects: take_items(page.list), is_truncated: page.next.is_some() });
     }
 
     let objects = match target.get::<Value>(client).await {

@@ -33,6 +33,13 @@ pub(crate) struct ResourceRef {
     pub(crate) labels: String,
 }
 
+/// One page of a list.
+pub(crate) struct ListPage {
+    pub(crate) list: Value,
+    /// The continue token of the next page, or `None` on the last one.
+    pub(crate) next: Option<String>,
+}
+
 impl ResourceRef {
     pub(crate) fn new(group: &str, version: &str, resource: &str) -> Self {
         Self { group: group.into(), version: version.into(), resource: resource.into(), ..Self::default() }
@@ -75,23 +82,25 @@ impl ResourceRef {
         fetch_as(client, request).await
     }
 
-    /// Fetches the list page at continue token `token`. Also returns the next token, which is empty on the
-    /// last page.
+    /// Fetches the list page at continue token `token`, or the first page without one.
     pub(crate) async fn page(
         &self,
         client: &Client,
         accept: &'static str,
-        token: &str,
-    ) -> Result<(Value, String)> {
+        token: Option<&str>,
+    ) -> Result<ListPage> {
         for size in PAGE_SIZES {
-            let request = self.request("", &[("limit", size), ("continue", token)])?;
-            let page = match fetch(client, with_accept(request, accept)).await {
-                Ok(page) => page,
+            let request = self.request("", &[("limit", size), ("continue", token.unwrap_or_default())])?;
+            let list = match fetch(client, with_accept(request, accept)).await {
+                Ok(list) => list,
                 Err(ConsoleError::TooLarge { .. }) => continue,
                 Err(error) => return Err(error),
             };
-            let next = text(&page["metadata"]["continue"]).to_owned();
-            return Ok((page, next));
+            let next = match text(&list["metadata"]["continue"]) {
+                "" => None,
+                next => Some(next.to_owned()),
+            };
+            return Ok(ListPage { list, next });
         }
         Err(ConsoleError::TooLarge { limit: MAX_RESPONSE_BYTES })
     }
@@ -103,19 +112,19 @@ impl ResourceRef {
         client: &Client,
         mut visit: impl FnMut(T),
     ) -> Result<()> {
-        let mut token = String::new();
+        let mut token: Option<String> = None;
         loop {
-            let (page, next) = self.page(client, JSON, &token).await?;
-            for item in take_items(page) {
+            let page = self.page(client, JSON, token.as_deref()).await?;
+            for item in take_items(page.list) {
                 if let Ok(object) = kube_ctrl_json::from_value(&item) {
                     visit(object);
                 }
             }
 
-            if next.is_empty() {
+            if page.next.is_none() {
                 return Ok(());
             }
-            token = next;
+            token = page.next;
         }
     }
 
@@ -247,8 +256,8 @@ pub(crate) mod tests {
     async fn page_shrinks_until_it_fits_the_response_limit() {
         let pods = ResourceRef::new("", "v1", "pods");
         for (object_bytes, count) in [(100, 500), (40_000, 100)] {
-            let (page, next) = pods.page(&endless_client(object_bytes), JSON, "").await.unwrap();
-            assert_eq!((items(&page["items"]).len(), next.as_str()), (count, "more"));
+            let page = pods.page(&endless_client(object_bytes), JSON, None).await.unwrap();
+            assert_eq!((items(&page.list["items"]).len(), page.next.as_deref()), (count, Some("more")));
         }
 
         let error = pods.named("a", "b").get::<Value>(&endless_client(17 << 20)).await.unwrap_err();

@@ -14,8 +14,7 @@ use hyper_util::rt::TokioIo;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use percent_encoding::percent_decode_str;
-use serde::Deserialize;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_tungstenite::WebSocketStream;
@@ -23,7 +22,7 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{self, Message};
 
-use crate::body::{Body, full_body};
+use crate::body::{Body, full_body, to_json};
 use crate::error::{ConsoleError, Result, invalid};
 use crate::target::ResourceRef;
 
@@ -57,6 +56,13 @@ impl ExecRequest {
         query.extend(self.command.iter().map(|word| ("command", word.as_str())));
         ResourceRef::of::<Pod>().named(&self.namespace, &self.pod).object()?.request("exec", &query)
     }
+}
+
+/// A message on the status stream, in the form of a Kubernetes `Status`.
+#[derive(Serialize)]
+#[serde(tag = "status")]
+enum SessionStatus {
+    Failure { message: String },
 }
 
 /// The reason why a session failed. The page shows its text.
@@ -118,7 +124,7 @@ async fn run(client: &Client, exec: Request<Vec<u8>>, upgraded: Upgraded) {
 
     // The last two writes fail if the page has already closed, and then nothing is left to tell.
     if let Err(error) = relay(client, exec, &mut page).await {
-        let status = json!({"status": "Failure", "message": error.to_string()}).to_string();
+        let status = to_json(&SessionStatus::Failure { message: error.to_string() });
         let mut message = vec![STATUS];
         message.extend_from_slice(status.as_bytes());
         let _ = page.send(Message::binary(message)).await;

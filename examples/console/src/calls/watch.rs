@@ -133,12 +133,12 @@ impl TableWatcher<'_> {
 
     /// Sends each page of the list, and returns the list's resourceVersion.
     async fn list(&self) -> Result<String> {
-        let mut token = String::new();
+        let mut token: Option<String> = None;
         loop {
-            let (page, next) = self.target.page(self.client, TABLE, &token).await?;
-            let table: Table = serde_json::from_value(page).map_err(std::io::Error::other)?;
-            let is_first_page = token.is_empty();
-            let is_last_page = next.is_empty();
+            let page = self.target.page(self.client, TABLE, token.as_deref()).await?;
+            let table: Table = serde_json::from_value(page.list).map_err(std::io::Error::other)?;
+            let is_first_page = token.is_none();
+            let is_last_page = page.next.is_none();
 
             let columns =
                 if is_first_page { Some(table.column_definitions.unwrap_or_default()) } else { None };
@@ -147,7 +147,7 @@ impl TableWatcher<'_> {
             if is_last_page {
                 return Ok(table.metadata.resource_version.unwrap_or_default());
             }
-            token = next;
+            token = page.next;
         }
     }
 

@@ -122,7 +122,7 @@ async fn list_pods(
     target: &ResourceRef,
     undecodable: &mut BTreeSet<String>,
 ) -> Result<(Vec<Pod>, Vec<Notice>)> {
-    let (list, _next) = target.page(client, JSON, "").await?;
+    let list = target.page(client, JSON, None).await?.list;
 
     let mut pods = Vec::new();
     let mut notices = Vec::new();

@@ -14,6 +14,15 @@ use super::{Finding, Observed, Severity, ports, workload};
 /// The number of characters that a pod's labels must share with the selector for the pod to be suggested.
 const MIN_SIMILARITY: usize = 2;
 
+/// Ranks the selected pods by how likely each is the Service's own. The least is the most likely, and earlier
+/// fields weigh more.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct OwnPodRank {
+    lacks_target_port: bool,
+    lacks_service_name: bool,
+    workload_name_length: usize,
+}
+
 /// Judges the `pods` that the Service selects.
 pub(super) fn check(service: &Service, pods: &[&Pod], observed: &Observed) -> Finding {
     if pods.is_empty() {
@@ -30,7 +39,11 @@ fn foreign_pod(service: &Service, pods: &[&Pod]) -> Option<Finding> {
     // The Service's own pod is the one that declares a target port, and whose workload is named most like the Service.
     let own = pods.iter().copied().min_by_key(|pod| {
         let workload = workload_name(pod);
-        (!declares_any_target(pod, service), !workload.starts_with(service.name()), workload.len())
+        OwnPodRank {
+            lacks_target_port: !declares_any_target(pod, service),
+            lacks_service_name: !workload.starts_with(service.name()),
+            workload_name_length: workload.len(),
+        }
     })?;
 
     let others = pods.iter().filter(|pod| workload_name(pod) != workload_name(own));

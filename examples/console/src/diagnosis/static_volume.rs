@@ -16,18 +16,18 @@ pub(super) fn check(claim: &PersistentVolumeClaim, observed: &Observed) -> Optio
     }
 
     let class = claim.spec().storage_class_name.as_deref().unwrap_or_default();
-    let mismatches: Vec<Option<Finding>> = volumes
+    let unused: Vec<&PersistentVolume> = volumes
         .into_iter()
         .filter(|volume| volume.spec().storage_class_name.as_deref().unwrap_or_default() == class)
         .filter(|volume| volume.status().phase.as_deref() != Some("Bound"))
-        .map(|volume| mismatch(claim, volume))
         .collect();
 
-    let may_fit = mismatches.iter().any(Option::is_none);
+    let may_fit = unused.iter().any(|volume| mismatch(claim, volume).is_none());
     if may_fit {
         return None;
     }
-    mismatches.into_iter().flatten().next()
+    let first = unused.first().copied()?;
+    mismatch(claim, first)
 }
 
 /// Returns why the volume does not fit the claim, or `None` if it may.

@@ -28,8 +28,9 @@ pub(super) struct Relation {
 }
 
 impl Relation {
-    /// Keeps the first links, without repeated ones, and without the nameless ones that stand for unset fields.
+    /// Keeps the first links, without repeated ones.
     fn new(title: &'static str, mut links: Vec<Link>) -> Self {
+        // A field may name no object, as `storageClassName: ""` does.
         links.retain(|link| !link.name.is_empty());
         let mut seen = BTreeSet::new();
         links.retain(|link| seen.insert(link.clone()));
@@ -129,48 +130,56 @@ fn pod_spec(object: &Object) -> Option<&PodSpec> {
 }
 
 fn used_by_pod(spec: &PodSpec, namespace: &str) -> Vec<Link> {
-    let mut links = vec![optional_link(NODE, namespace, spec.node_name.as_deref())];
+    let mut links = Vec::new();
+    if let Some(name) = spec.node_name.as_deref() {
+        links.push(Link::new(NODE, namespace, name));
+    }
     for reference in references::of_spec(spec) {
         links.push(Link::new(reference.kind, namespace, reference.name));
     }
-    links.push(optional_link(SERVICE_ACCOUNT, namespace, spec.service_account_name.as_deref()));
+    if let Some(name) = spec.service_account_name.as_deref() {
+        links.push(Link::new(SERVICE_ACCOUNT, namespace, name));
+    }
     links
 }
 
 fn used_by_claim(claim: &PersistentVolumeClaim) -> Vec<Link> {
-    vec![
-        optional_link(VOLUME, claim.namespace(), claim.spec().volume_name.as_deref()),
-        optional_link(STORAGE_CLASS, claim.namespace(), claim.spec().storage_class_name.as_deref()),
-    ]
+    let mut links = Vec::new();
+    if let Some(name) = claim.spec().volume_name.as_deref() {
+        links.push(Link::new(VOLUME, claim.namespace(), name));
+    }
+    if let Some(name) = claim.spec().storage_class_name.as_deref() {
+        links.push(Link::new(STORAGE_CLASS, claim.namespace(), name));
+    }
+    links
 }
 
 fn used_by_volume(volume: &PersistentVolume) -> Vec<Link> {
     let mut links = Vec::new();
-    if let Some(claim) = &volume.spec().claim_ref {
-        links.push(optional_link(
-            CLAIM,
-            claim.namespace.as_deref().unwrap_or_default(),
-            claim.name.as_deref(),
-        ));
+    if let Some(claim) = &volume.spec().claim_ref
+        && let Some(name) = claim.name.as_deref()
+    {
+        links.push(Link::new(CLAIM, claim.namespace.as_deref().unwrap_or_default(), name));
     }
-    links.push(optional_link(STORAGE_CLASS, "", volume.spec().storage_class_name.as_deref()));
+    if let Some(name) = volume.spec().storage_class_name.as_deref() {
+        links.push(Link::new(STORAGE_CLASS, "", name));
+    }
     links
 }
 
 fn used_by_ingress(ingress: &Ingress) -> Vec<Link> {
     let mut links = Vec::new();
     for rule in Rule::all(ingress) {
-        links.push(optional_link(SERVICE, ingress.namespace(), rule.service_name()));
+        if let Some(name) = rule.service_name() {
+            links.push(Link::new(SERVICE, ingress.namespace(), name));
+        }
     }
     for entry in ingress.spec().tls.items() {
-        links.push(optional_link(SECRET, ingress.namespace(), entry.secret_name.as_deref()));
+        if let Some(name) = entry.secret_name.as_deref() {
+            links.push(Link::new(SECRET, ingress.namespace(), name));
+        }
     }
     links
-}
-
-/// Returns a link without a name for a field that is not set. [`Relation::new`] drops it.
-fn optional_link(kind: Kind, namespace: &str, name: Option<&str>) -> Link {
-    Link::new(kind, namespace, name.unwrap_or_default())
 }
 
 fn users(object: &Object, observed: &Observed) -> Vec<Link> {

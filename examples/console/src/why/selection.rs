@@ -149,19 +149,19 @@ impl Selection {
     /// Lists objects up to the limits, and notes if there are more.
     async fn list(&mut self, client: &Client, target: ResourceRef) -> Result<Vec<Object>> {
         let mut objects = Vec::new();
-        let mut token = String::new();
+        let mut token: Option<String> = None;
 
         for _ in 0..MAX_PAGES {
-            let (page, next) = target.page(client, JSON, &token).await?;
-            self.listed_bytes += memory_size(&page);
-            objects.extend(take_items(page));
-            if next.is_empty() {
+            let page = target.page(client, JSON, token.as_deref()).await?;
+            self.listed_bytes += memory_size(&page.list);
+            objects.extend(take_items(page.list));
+            if page.next.is_none() {
                 return Ok(self.decode_all(objects));
             }
             if self.listed_bytes > MAX_LISTED_BYTES {
                 break;
             }
-            token = next;
+            token = page.next;
         }
 
         self.notes.push(format!("Only the first {} {} were read.", objects.len(), target.resource));

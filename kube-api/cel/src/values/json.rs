@@ -7,6 +7,9 @@ use crate::scalars::timestamp::{CelTimestamp, parse_duration};
 use crate::type_system::types::{CelTypeKind, ListType, Type};
 use crate::values::value::Value;
 
+/// The length of a string of OpenAPI's format `date`, which has no time of day.
+const DATE_LENGTH: usize = "2006-01-02".len();
+
 /// A borrowed JSON array, with the CEL type from its schema, if any.
 #[derive(Debug, Clone, Copy)]
 pub struct JsonList<'d> {
@@ -73,7 +76,7 @@ fn parse_formatted_string<'d>(text: &str, kind: &CelTypeKind) -> Option<Value<'d
             kube_api_values::base64::decode(text).ok().map(|bytes| Value::Bytes(bytes.into()))
         }
         CelTypeKind::Duration => parse_duration(text).map(Value::Duration),
-        CelTypeKind::Timestamp if text.len() == 10 => {
+        CelTypeKind::Timestamp if text.len() == DATE_LENGTH => {
             CelTimestamp::parse(&format!("{text}T00:00:00Z"))?.ok().map(Value::Timestamp)
         }
         CelTypeKind::Timestamp => CelTimestamp::parse(text)?.ok().map(Value::Timestamp),
@@ -101,7 +104,7 @@ impl<'d> JsonList<'d> {
     /// Returns the list's `x-kubernetes-list-type`, which determines how its elements are identified.
     pub(crate) fn list_type(&self) -> &'d ListType {
         match self.ty.map(|ty| &ty.kind) {
-            Some(CelTypeKind::List(_, merge)) => merge,
+            Some(CelTypeKind::List(_, list_type)) => list_type,
             _ => &ListType::Atomic,
         }
     }

@@ -14,6 +14,8 @@ const OVER_BUDGET_SIZE: usize = 200 * crate::MAX_COST as usize;
 const ELEMENT_SIZE: usize = 10;
 /// The size of a map's entry, without its contents.
 const ENTRY_SIZE: usize = 20;
+/// The number of bytes of a JSON object's key that count as one.
+const KEY_BYTES_PER_UNIT: usize = 4;
 /// The extra size of a new JSON object, whose first entry allocates room for many.
 const OBJECT_SIZE: usize = 100;
 
@@ -110,7 +112,7 @@ impl SizeCounter {
     fn json_object(&mut self, map: &Map<String, Json>) -> Option<()> {
         for (key, value) in map {
             // Keys as short as a label's cost no more than their entry.
-            self.count(ENTRY_SIZE.max(key.len() / 4))?;
+            self.count(ENTRY_SIZE.max(key.len() / KEY_BYTES_PER_UNIT))?;
             self.json(value)?;
         }
         Some(())

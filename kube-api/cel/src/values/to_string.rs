@@ -35,8 +35,12 @@ fn format_double(value: f64) -> String {
     if value.is_infinite() {
         return if value > 0.0 { "+Inf" } else { "-Inf" }.to_owned();
     }
+
+    // Only NaN has no exponent.
     let scientific = format!("{value:e}");
     let Some((digits, exponent)) = scientific.split_once('e') else { return scientific };
+
+    // Go writes small exponents out, and gives the others a sign and at least two digits.
     match exponent.parse::<i32>() {
         Ok(-4..6) | Err(_) => value.to_string(),
         Ok(exponent) => {

@@ -14,8 +14,8 @@ pub(crate) fn is_subset<'d>(inner: &[Value<'d>], outer: &[Value<'d>]) -> bool {
     }
 
     inner.iter().all(|element| {
-        let candidates = by_hash.get(&hash(element, &state));
-        candidates.into_iter().flatten().any(|other| element.equals(other))
+        let Some(candidates) = by_hash.get(&hash(element, &state)) else { return false };
+        candidates.iter().any(|other| element.equals(other))
     })
 }
 

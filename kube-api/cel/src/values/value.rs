@@ -248,6 +248,7 @@ impl<'d> Value<'d> {
         match self {
             Self::Int(index) => usize::try_from(*index).ok(),
             Self::Uint(index) => usize::try_from(*index).ok(),
+            // Parsing rejects a negative or huge number, which a cast would clamp.
             Self::Double(index) if index.fract() == 0.0 => format!("{index}").parse().ok(),
             _ => None,
         }

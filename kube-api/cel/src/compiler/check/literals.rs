@@ -8,17 +8,30 @@ use crate::program::ast::{Expr, ExprKind as Node};
 use crate::type_system::types::{CelTypeKind as Kind, Type};
 use crate::values::value::Value;
 
+/// The types that the parts of a list or map literal may have.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Elements {
+    Homogeneous,
+    /// Anywhere inside a call of `format`, whose arguments are a list of any types.
+    Mixed,
+}
+
 pub(super) fn validate(typed: &TypedExpr<'_>) -> Vec<CompileIssue> {
     let mut issues = Vec::new();
-    visit(typed, false, &mut issues);
+    visit(typed, Elements::Homogeneous, &mut issues);
     issues
 }
 
-fn visit(typed: &TypedExpr<'_>, is_in_format: bool, issues: &mut Vec<CompileIssue>) {
+fn visit(typed: &TypedExpr<'_>, elements: Elements, issues: &mut Vec<CompileIssue>) {
     let operands = typed.operands.as_slice();
     match (&typed.expr.kind, operands) {
-        (Node::List(_), _) if !is_in_format => issues.extend(mismatches(operands.iter()).take(1)),
-        (Node::Map(_), _) if !is_in_format => {
+        (Node::List(_), _) if elements == Elements::Homogeneous => {
+            if let Some(issue) = mismatches(operands.iter()).next() {
+                issues.push(issue);
+            }
+        }
+        (Node::Map(_), _) if elements == Elements::Homogeneous => {
+            // A map's operands alternate between keys and values.
             issues.extend(mismatches(operands.iter().step_by(2)));
             issues.extend(mismatches(operands.iter().skip(1).step_by(2)));
         }
@@ -33,9 +46,9 @@ fn visit(typed: &TypedExpr<'_>, is_in_format: bool, issues: &mut Vec<CompileIssu
         _ => {}
     }
 
-    let is_in_format = is_in_format || typed.expr.is_format_call();
+    let elements = if typed.expr.is_format_call() { Elements::Mixed } else { elements };
     for operand in operands {
-        visit(operand, is_in_format, issues);
+        visit(operand, elements, issues);
     }
 }
 

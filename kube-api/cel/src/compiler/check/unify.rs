@@ -178,6 +178,14 @@ fn parameter_pairs<'t>(one: &'t Type, other: &'t Type) -> impl Iterator<Item = (
 }
 
 fn is_nullable(kind: &Kind) -> bool {
-    matches!(kind, Kind::Null | Kind::Duration | Kind::Timestamp | Kind::Optional(_))
-        || matches!(kind, Kind::ObjectType(_) | Kind::Opaque(_) | Kind::Struct(_))
+    matches!(
+        kind,
+        Kind::Null
+            | Kind::Duration
+            | Kind::Timestamp
+            | Kind::Optional(_)
+            | Kind::ObjectType(_)
+            | Kind::Opaque(_)
+            | Kind::Struct(_)
+    )
 }
