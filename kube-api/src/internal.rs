@@ -3,7 +3,7 @@
 pub use crate::net::egress::selector::EgressType;
 pub use crate::net::outbound::ClientRequestRecorder;
 pub use crate::net::serve::process_metrics::write_process_metrics;
-pub use crate::policy::admission::quota::QuotaLedger;
+pub use crate::policy::admission::quota::{QuotaError, QuotaLedger};
 pub use crate::policy::admission::recorder::AuditAnnotations;
 pub use crate::policy::audit::log::VersionedLogDefaults;
 pub use crate::server::BuilderExt;

@@ -118,7 +118,7 @@ impl Quotas {
 
     fn charge(&mut self, resource: (&str, &str), object: &Value) -> Result<(), CreateError> {
         let Some(ledger) = self.by_namespace.get_mut(object::namespace(object)) else { return Ok(()) };
-        Arc::make_mut(ledger).create(resource, object).map_err(CreateError::Quota)
+        Arc::make_mut(ledger).create(resource, object).map_err(|error| CreateError::Quota(error.to_string()))
     }
 }
 

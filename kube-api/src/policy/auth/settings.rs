@@ -63,11 +63,11 @@ pub struct ServiceAccountTokens {
 
 impl Default for ServiceAccountTokens {
     fn default() -> Self {
-        let longest = Duration::from_secs(1 << 32);
         Self {
             keys: Vec::new(),
             issuers: Vec::new(),
-            longest,
+            // About 136 years, which is no limit in practice.
+            longest: Duration::from_secs(1 << 32),
             extended: true,
             jwks_uri: None,
             signing_endpoint: None,

@@ -52,7 +52,8 @@ impl KubeletWriteRequest<'_> {
             if forbidden.is_empty() {
                 return Ok(());
             }
-            let detail = format!("node {node:?} is not allowed to set the following labels: {forbidden}");
+            let keys = forbidden.join(", ");
+            let detail = format!("node {node:?} is not allowed to set the following labels: {keys}");
             return self.forbid(detail);
         }
 
@@ -63,7 +64,7 @@ impl KubeletWriteRequest<'_> {
             return self.forbid(format!("node {node:?} is not allowed to modify ownerReferences"));
         }
         if !forbidden.is_empty() {
-            return self.forbid(format!("is not allowed to modify labels: {forbidden}"));
+            return self.forbid(format!("is not allowed to modify labels: {}", forbidden.join(", ")));
         }
         Ok(())
     }
@@ -89,7 +90,7 @@ impl KubeletWriteRequest<'_> {
 
 /// Lists the changed labels that a kubelet may not set, because they could attract workloads that are not
 /// meant for the node.
-fn forbidden_labels(new: &Value, old: &Value) -> String {
+fn forbidden_labels<'n>(new: &'n Value, old: &'n Value) -> Vec<&'n str> {
     let mut forbidden: Vec<&str> = label_keys(new)
         .chain(label_keys(old))
         .filter(|key| labels(new).get(*key) != labels(old).get(*key))
@@ -97,7 +98,7 @@ fn forbidden_labels(new: &Value, old: &Value) -> String {
         .collect();
     forbidden.sort_unstable();
     forbidden.dedup();
-    forbidden.join(", ")
+    forbidden
 }
 
 fn label_keys(node: &Value) -> impl Iterator<Item = &str> {

@@ -15,6 +15,7 @@ const MIRROR_ANNOTATION: &str = "kubernetes.io/config.mirror";
 /// The fields that a node may not change through a pod's status, each with its description for error messages.
 const PROTECTED_POD_FIELDS: [(&str, &str); 3] = [
     ("/metadata/labels", "labels through pod status"),
+    // The misspelling "statues" is in upstream's message too.
     ("/status/resourceClaimStatuses", "resource claim statues"),
     ("/status/extendedResourceClaimStatus", "extended resource claim status"),
 ];

@@ -76,12 +76,9 @@ impl KubeletWriteRequest<'_> {
                 return Ok(true);
             }
 
-            let driver = self.csi_driver(pod, volume).await?;
-            if !driver.is_empty()
-                && let Some(driver) = self.lookup.get("storage.k8s.io", "csidrivers", "", &driver).await?
-                && list(&driver, "/spec/tokenRequests")
-                    .iter()
-                    .any(|token| text(token, "/audience") == audience)
+            if let Some(name) = self.csi_driver_name(pod, volume).await?
+                && let Some(driver) = self.lookup.get("storage.k8s.io", "csidrivers", "", &name).await?
+                && driver_requests_audience(&driver, audience)
             {
                 return Ok(true);
             }
@@ -89,22 +86,35 @@ impl KubeletWriteRequest<'_> {
         Ok(false)
     }
 
-    /// Returns the name of a volume's CSI driver, or an empty string if it has none.
-    async fn csi_driver(&self, pod: &Value, volume: &Value) -> Result<String> {
+    /// Returns the name of a volume's CSI driver, if it has one.
+    async fn csi_driver_name(&self, pod: &Value, volume: &Value) -> Result<Option<String>> {
         let claim_name = match text(volume, "/persistentVolumeClaim/claimName") {
             // The claim of a generic ephemeral volume is named after the pod and the volume.
             "" if volume["ephemeral"].is_object() => {
                 format!("{}-{}", meta(pod, "name"), text(volume, "/name"))
             }
-            "" => return Ok(text(volume, "/csi/driver").to_owned()),
+            "" => return Ok(csi_source_driver(volume)),
             name => name.to_owned(),
         };
 
         let claim = self.lookup.get("", "persistentvolumeclaims", self.review.namespace, &claim_name).await?;
-        let Some(claim) = claim else { return Ok(String::new()) };
+        let Some(claim) = claim else { return Ok(None) };
         let volume = self.lookup.get("", "persistentvolumes", "", text(&claim, "/spec/volumeName")).await?;
-        Ok(volume.map_or_default(|volume| text(&volume, "/spec/csi/driver").to_owned()))
+        Ok(volume.and_then(|volume| csi_source_driver(&volume["spec"])))
     }
+}
+
+/// Returns the driver of the `csi` source in a pod's volume or a PersistentVolume's spec.
+fn csi_source_driver(parent: &Value) -> Option<String> {
+    match text(parent, "/csi/driver") {
+        "" => None,
+        name => Some(name.to_owned()),
+    }
+}
+
+/// Whether a CSIDriver requests service account tokens with this audience.
+fn driver_requests_audience(driver: &Value, audience: &str) -> bool {
+    list(driver, "/spec/tokenRequests").iter().any(|token| text(token, "/audience") == audience)
 }
 
 /// Whether a volume projects a service account token with this audience.

@@ -73,7 +73,7 @@ const fn check(
     id: &'static str,
     check_pod: fn(&PodSecurityInput<'_>, u32) -> Option<PodSecurityViolation>,
 ) -> PodSecurityCheck {
-    PodSecurityCheck { id, since: 0, overrides: "", check_pod }
+    PodSecurityCheck { id, since: 0, overrides: None, check_pod }
 }
 
 fn app_armor(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {

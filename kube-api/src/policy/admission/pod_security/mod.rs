@@ -110,9 +110,11 @@ impl Admission for PodSecurity {
         lookup: &dyn Lookup,
     ) -> Result<()> {
         let Some(object) = object else { return Ok(()) };
-        let Some(pointer) = pod_pointer(review) else { return self.validate_labels(review, object, old) };
-        let is_pod = pointer.is_empty();
-        let pod = object.at(pointer).unwrap_or_default();
+        let (pod, is_pod) = match checked_object(review) {
+            Some(CheckedObjectKind::Pod) => (object, true),
+            Some(CheckedObjectKind::Template(pointer)) => (object.at(pointer).unwrap_or_default(), false),
+            Some(CheckedObjectKind::Namespace) | None => return self.validate_labels(review, object, old),
+        };
         if is_pod && old.is_some_and(|old| !is_significant_update(pod, old)) {
             return Ok(());
         }

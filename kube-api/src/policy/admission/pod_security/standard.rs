@@ -59,8 +59,8 @@ pub(super) struct PodSecurityCheck {
     pub(super) id: &'static str,
     /// The minor version that introduced the check.
     pub(super) since: u32,
-    /// The ID of the `baseline` check that this one replaces, or an empty string.
-    pub(super) overrides: &'static str,
+    /// The ID of the `baseline` check that this one replaces.
+    pub(super) overrides: Option<&'static str>,
     /// Checks a pod under the given minor version of the standard.
     pub(super) check_pod: fn(&PodSecurityInput<'_>, u32) -> Option<PodSecurityViolation>,
 }
@@ -85,7 +85,7 @@ impl PodSecurityStandard {
         let baseline_checks = baseline::CHECKS
             .iter()
             .filter(|check| check.since <= self.version)
-            .filter(|check| !restricted_checks.iter().any(|stricter| stricter.overrides == check.id));
+            .filter(|check| !restricted_checks.iter().any(|stricter| stricter.overrides == Some(check.id)));
 
         baseline_checks
             .chain(restricted_checks.iter().copied())

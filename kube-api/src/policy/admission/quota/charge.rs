@@ -8,6 +8,7 @@ use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Map, Value};
 
 use super::super::totals::{Amounts, amounts};
+use super::QuotaError;
 use super::scope::{has_same_scopes, matches_scopes};
 use super::usage::{GroupResource, add_usage, applies_to_kind, usage};
 
@@ -81,12 +82,12 @@ pub(crate) fn calculate_usage<'o>(
 /// usage of the new object that depends on other objects.
 ///
 /// # Errors
-/// Fails with the denial message for the client if the change exceeds the quota or violates its constraints.
+/// Fails if the change exceeds the quota or violates its constraints.
 pub(crate) fn charge(
     quota: &Value,
     change: &QuotaObjectChange<'_>,
     extra: &Amounts,
-) -> Result<Option<Value>, String> {
+) -> Result<Option<Value>, QuotaError> {
     check_constraints(quota, change)?;
 
     let before = change.usage_in(quota, change.old);
@@ -124,13 +125,12 @@ pub(crate) fn charge(
     }
 
     if !exceeded.is_empty() {
-        return Err(format!(
-            "exceeded quota: {}, requested: {}, used: {}, limited: {}",
-            meta(quota, "name"),
-            format_amounts(exceeded.keys(), &exceeded),
-            format_amounts(exceeded.keys(), &used),
-            format_amounts(exceeded.keys(), &hard),
-        ));
+        return Err(QuotaError::Exceeded {
+            quota: meta(quota, "name").to_owned(),
+            requested: format_amounts(exceeded.keys(), &exceeded),
+            used: format_amounts(exceeded.keys(), &used),
+            limited: format_amounts(exceeded.keys(), &hard),
+        });
     }
 
     let mut quota = quota.clone();
@@ -144,8 +144,8 @@ pub(crate) fn charge(
 /// created, is resized or changes its scope.
 ///
 /// # Errors
-/// Fails with the denial message for the client, which lists the missing resources and their containers.
-pub(crate) fn check_constraints(quota: &Value, change: &QuotaObjectChange<'_>) -> Result<(), String> {
+/// Fails with [`QuotaError::MissingResources`].
+pub(crate) fn check_constraints(quota: &Value, change: &QuotaObjectChange<'_>) -> Result<(), QuotaError> {
     let Some(pod) = change.new else { return Ok(()) };
     let needs_check = change.kind == ("", "pods")
         && change.old.is_none_or(|old| needs_constraint_check(old, pod))
@@ -165,7 +165,7 @@ pub(crate) fn check_constraints(quota: &Value, change: &QuotaObjectChange<'_>) -
         let containers: Vec<&str> = containers.into_iter().collect();
         messages.push(format!("{resource} for: {}", containers.join(",")));
     }
-    Err(format!("failed quota: {}: must specify {}", meta(quota, "name"), messages.join("; ")))
+    Err(QuotaError::MissingResources { quota: meta(quota, "name").to_owned(), missing: messages })
 }
 
 /// Whether an update resizes a pod or changes its scope. Other updates are not checked, so that a pod older

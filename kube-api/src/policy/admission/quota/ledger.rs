@@ -5,7 +5,7 @@ use kube_api_schema::object::field_mut;
 use serde_json::Value;
 
 use super::super::totals::Amounts;
-use super::{QuotaObjectChange, calculate_usage, charge, resources_without_usage};
+use super::{QuotaError, QuotaObjectChange, calculate_usage, charge, resources_without_usage};
 
 /// No time passes, so no terminating pod outlives its grace period.
 const NOW: Timestamp = Timestamp::UNIX_EPOCH;
@@ -38,8 +38,8 @@ impl QuotaLedger {
     /// Charges a new object.
     ///
     /// # Errors
-    /// Fails with the denial message of a quota; nothing is charged then.
-    pub fn create(&mut self, kind: (&str, &str), object: &Value) -> Result<(), String> {
+    /// Fails if a quota denies the object; nothing is charged then.
+    pub fn create(&mut self, kind: (&str, &str), object: &Value) -> Result<(), QuotaError> {
         self.apply(&QuotaObjectChange { kind, old: None, new: Some(object), now: NOW })
     }
 
@@ -49,9 +49,12 @@ impl QuotaLedger {
         _ = self.apply(&QuotaObjectChange { kind, old: Some(object), new: None, now: NOW });
     }
 
-    fn apply(&mut self, change: &QuotaObjectChange<'_>) -> Result<(), String> {
-        let charged = self.0.iter().map(|quota| charge(quota, change, &Amounts::new()));
-        let charged = charged.collect::<Result<Vec<_>, _>>()?;
+    fn apply(&mut self, change: &QuotaObjectChange<'_>) -> Result<(), QuotaError> {
+        // No quota is updated until all of them have accepted the change.
+        let mut charged = Vec::new();
+        for quota in &self.0 {
+            charged.push(charge(quota, change, &Amounts::new())?);
+        }
 
         for (quota, updated) in self.0.iter_mut().zip(charged) {
             if let Some(updated) = updated {

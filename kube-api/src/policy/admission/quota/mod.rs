@@ -4,6 +4,7 @@
 //! transaction (see `registry/quota_write.rs`), so concurrent creates cannot exceed a quota.
 
 mod charge;
+mod error;
 mod ledger;
 mod scope;
 mod usage;
@@ -14,5 +15,6 @@ mod tests;
 pub(crate) use charge::{
     QuotaObjectChange, calculate_usage, charge, check_constraints, resources_without_usage,
 };
+pub use error::QuotaError;
 pub use ledger::QuotaLedger;
 pub(crate) use usage::is_counted;

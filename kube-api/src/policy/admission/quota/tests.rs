@@ -26,6 +26,7 @@ fn pod(cpu: &str) -> Value {
 fn used_after(quota: &Value, change: &QuotaObjectChange<'_>) -> Result<Value, String> {
     charge(quota, change, &kube_api_values::totals::Amounts::new())
         .map(|quota| quota.map(|quota| quota["status"]["used"].clone()).unwrap_or_default())
+        .map_err(|error| error.to_string())
 }
 
 #[test]

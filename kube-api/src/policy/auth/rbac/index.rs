@@ -32,7 +32,16 @@ struct BindingGrant {
     /// The reason reported when this grant allows a request.
     reason: Arc<str>,
     /// The role's rules, or the error from resolving the `roleRef`.
-    rules: Result<Arc<[PolicyRule]>, Arc<str>>,
+    rules: Result<Arc<[PolicyRule]>, Arc<RoleRefError>>,
+}
+
+/// The reason why a binding's `roleRef` cannot be resolved. Decisions and rule lists report its message.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum RoleRefError {
+    #[error("unsupported role reference kind: {kind:?}")]
+    UnsupportedKind { kind: String },
+    #[error("{resource}.{GROUP} {name:?} not found")]
+    NotFound { resource: &'static str, name: String },
 }
 
 #[derive(Debug, Deserialize)]
@@ -98,7 +107,7 @@ impl RbacIndex {
 
     fn add_binding(&mut self, binding: &RbacBinding<'_>, roles: &RulesByRole<'_>) {
         let namespace = binding.metadata.namespace;
-        let rules = binding.role_ref.rules(namespace, roles);
+        let rules = binding.role_ref.rules(namespace, roles).map_err(Arc::new);
         let scope = if namespace.is_empty() {
             &mut self.cluster_wide
         } else {
@@ -169,7 +178,7 @@ impl RbacIndex {
 }
 
 /// Deduplicates and joins errors in the format of upstream's aggregate error.
-fn join_errors(errors: Vec<&str>) -> String {
+fn join_errors(errors: Vec<&RoleRefError>) -> String {
     let mut distinct = Vec::new();
     for error in errors {
         if !distinct.contains(&error) {
@@ -180,17 +189,16 @@ fn join_errors(errors: Vec<&str>) -> String {
 }
 
 impl RoleRef<'_> {
-    /// Returns the rules of the role that a binding in `namespace` refers to. The error is the text that
-    /// decisions and rule lists report.
-    fn rules(&self, namespace: &str, roles: &RulesByRole<'_>) -> Result<Arc<[PolicyRule]>, Arc<str>> {
+    /// Returns the rules of the role that a binding in `namespace` refers to.
+    fn rules(&self, namespace: &str, roles: &RulesByRole<'_>) -> Result<Arc<[PolicyRule]>, RoleRefError> {
         let (found, resource) = match self.kind {
             "ClusterRole" => (roles.get(&("", self.name)), "clusterrole"),
             // Without a namespace, the lookup would find the ClusterRole of the same name.
             "Role" if namespace.is_empty() => (None, "role"),
             "Role" => (roles.get(&(namespace, self.name)), "role"),
-            other => return Err(format!("unsupported role reference kind: {other:?}").into()),
+            other => return Err(RoleRefError::UnsupportedKind { kind: other.to_owned() }),
         };
-        found.cloned().ok_or_else(|| format!("{resource}.{GROUP} {:?} not found", self.name).into())
+        found.cloned().ok_or_else(|| RoleRefError::NotFound { resource, name: self.name.to_owned() })
     }
 }
 

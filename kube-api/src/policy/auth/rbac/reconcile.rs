@@ -1,11 +1,13 @@
 //! Reconciles stored bootstrap roles and bindings with their defaults.
 
 use kube_api_schema::object::{field_mut, map_mut, text};
-use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::PolicyRule;
 use super::covers::uncovered_rules;
+use super::rule::{PolicyRule, list};
+
+const AUTOUPDATE_ANNOTATION: &str = "/metadata/annotations/rbac.authorization.kubernetes.io~1autoupdate";
+const SELECTORS: &str = "/aggregationRule/clusterRoleSelectors";
 
 /// The write needed to reconcile a bootstrap role or binding.
 #[derive(Debug, PartialEq)]
@@ -17,9 +19,6 @@ pub(crate) enum RbacReconcileAction {
     /// The binding has a different `roleRef`, which is immutable, so it must be recreated.
     Replace,
 }
-
-const AUTOUPDATE_ANNOTATION: &str = "/metadata/annotations/rbac.authorization.kubernetes.io~1autoupdate";
-const SELECTORS: &str = "/aggregationRule/clusterRoleSelectors";
 
 /// Returns the write that adds everything in `desired` to a stored object. Extra rules, subjects and metadata
 /// are kept.
@@ -75,6 +74,7 @@ fn append_missing(object: &mut Value, key: &str, desired: impl Iterator<Item = V
     }
 }
 
+/// Returns a role's rules. Undecodable rules count as none, because the RBAC index grants nothing for them either.
 fn rules(role: &Value) -> Vec<PolicyRule> {
-    Option::deserialize(&role["rules"]).ok().flatten().unwrap_or_default()
+    list(&role["rules"]).unwrap_or_default()
 }

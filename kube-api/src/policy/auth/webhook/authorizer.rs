@@ -140,7 +140,7 @@ impl WebhookAuthorizer {
         let review = build_review(&spec, self.settings.version);
         let status = send_review(&self.client, &review, self.settings.timeout).await?;
         let status: SubjectAccessReviewStatus =
-            kube_api_values::json::from_value(status).map_err(|_| ReviewError::Malformed)?;
+            kube_api_values::json::from_value(status).map_err(ReviewError::Malformed)?;
         let decision = Decision::from(status);
 
         if cache_key.len() < MAX_CACHED_REQUEST_BYTES {

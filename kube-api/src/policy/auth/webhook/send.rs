@@ -22,7 +22,9 @@ pub(super) enum ReviewError {
     #[error("the server answered {0}")]
     Status(StatusCode),
     #[error("the response is not a review")]
-    Malformed,
+    Malformed(#[source] serde_json::Error),
+    #[error("the response is not a review")]
+    MissingStatus,
 }
 
 impl ReviewError {
@@ -61,6 +63,6 @@ async fn send_once(client: &OutboundClient, body: Bytes, timeout: Duration) -> R
         return Err(ReviewError::Status(response.status));
     }
 
-    let mut review: Value = serde_json::from_slice(&response.body).map_err(|_| ReviewError::Malformed)?;
-    review.get_mut("status").map(Value::take).ok_or(ReviewError::Malformed)
+    let mut review: Value = serde_json::from_slice(&response.body).map_err(ReviewError::Malformed)?;
+    review.get_mut("status").map(Value::take).ok_or(ReviewError::MissingStatus)
 }

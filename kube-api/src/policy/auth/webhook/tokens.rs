@@ -100,8 +100,8 @@ impl TokenAuthenticator for TokenWebhook {
 
         let status = send_review(&self.client, &review, TIMEOUT).await.map_err(unavailable)?;
         let size = status.to_string().len();
-        let status: Option<TokenReviewStatus> =
-            kube_api_values::json::from_value(status).map_err(|_| unavailable(ReviewError::Malformed))?;
+        let status: Option<TokenReviewStatus> = kube_api_values::json::from_value(status)
+            .map_err(|error| unavailable(ReviewError::Malformed(error)))?;
 
         let owner = status.unwrap_or_default().into_owner()?;
         self.cache.put(cache_key.as_bytes(), owner.clone(), size, self.cache_ttl);
