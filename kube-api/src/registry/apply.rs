@@ -39,6 +39,7 @@ impl ApplyConfiguration {
         let version = value["apiVersion"].as_str().unwrap_or_default();
         let kind = value["kind"].as_str().unwrap_or_default();
         if version != body_type.api_version() || kind != body_type.kind {
+            // Upstream prints `group/version` even for the core group, as in `/v1, Kind=Pod`.
             let slash = if version.contains('/') { "" } else { "/" };
             return Err(Error::bad_request(format!("invalid object type: {slash}{version}, Kind={kind}")));
         }

@@ -20,14 +20,27 @@ use super::{Registry, ResourceRequestContext};
 pub(crate) struct PodBinding {
     /// The name of the target node.
     pub(crate) node: String,
-    /// The pod UID precondition. Empty means none.
-    pub(crate) uid: String,
-    /// The resourceVersion precondition. Empty means none.
-    pub(crate) resource_version: String,
+    /// The UID that the pod must have.
+    pub(crate) uid: Option<String>,
+    /// The resourceVersion that the pod must have.
+    pub(crate) resource_version: Option<String>,
     /// Labels to add to the pod.
     pub(crate) labels: BTreeMap<String, String>,
     /// Annotations to add to the pod.
     pub(crate) annotations: BTreeMap<String, String>,
+}
+
+/// The reason why a pod cannot be bound, in upstream's words.
+#[derive(Debug, thiserror::Error)]
+enum BindingConflict<'a> {
+    #[error("Precondition failed: {field} in precondition: {expected}, {field} in object meta: {actual}")]
+    Precondition { field: &'static str, expected: &'a str, actual: &'a str },
+    #[error("pod {name} is being deleted, cannot be assigned to a host")]
+    Deleting { name: &'a str },
+    #[error("pod {name} is already assigned to node {node:?}")]
+    AlreadyAssigned { name: &'a str, node: &'a str },
+    #[error("pod {name} has non-empty .spec.schedulingGates")]
+    SchedulingGated { name: &'a str },
 }
 
 impl Registry {
@@ -42,9 +55,9 @@ impl Registry {
         for _ in 0..MAX_CONFLICT_ATTEMPTS {
             let stored = self.get(subject).await?;
             let LiveObject { object: mut pod, managed_fields, .. } = stored.live(&subject.kind)?;
-            if let Some(detail) = binding.conflict_reason(&subject.name, &pod) {
+            if let Err(conflict) = binding.check(&subject.name, &pod) {
                 let target = Target { resource: "pods/binding".to_owned(), ..subject.target() };
-                return Err(Error::Conflict { target, detail });
+                return Err(Error::Conflict { target, detail: conflict.to_string() });
             }
 
             binding.apply_to(&mut pod, &now);
@@ -66,28 +79,26 @@ impl Registry {
 }
 
 impl PodBinding {
-    /// Returns the message that tells the client why the pod cannot be bound, if it cannot.
-    fn conflict_reason(&self, name: &str, pod: &Value) -> Option<String> {
-        let uid = meta(pod, "uid");
-        if !self.uid.is_empty() && self.uid != uid {
-            return Some(failed_precondition("UID", &self.uid, uid));
+    /// Checks that the pod meets the preconditions and can be bound.
+    fn check<'a>(&'a self, name: &'a str, pod: &'a Value) -> Result<(), BindingConflict<'a>> {
+        if let Some(uid) = &self.uid {
+            check_precondition("UID", uid, meta(pod, "uid"))?;
         }
-        let version = meta(pod, "resourceVersion");
-        if !self.resource_version.is_empty() && self.resource_version != version {
-            return Some(failed_precondition("ResourceVersion", &self.resource_version, version));
+        if let Some(version) = &self.resource_version {
+            check_precondition("ResourceVersion", version, meta(pod, "resourceVersion"))?;
         }
 
         if is_deleting(pod) {
-            return Some(format!("pod {name} is being deleted, cannot be assigned to a host"));
+            return Err(BindingConflict::Deleting { name });
         }
         let node = text(pod, "/spec/nodeName");
         if !node.is_empty() {
-            return Some(format!("pod {name} is already assigned to node {node:?}"));
+            return Err(BindingConflict::AlreadyAssigned { name, node });
         }
         if !list(pod, "/spec/schedulingGates").is_empty() {
-            return Some(format!("pod {name} has non-empty .spec.schedulingGates"));
+            return Err(BindingConflict::SchedulingGated { name });
         }
-        None
+        Ok(())
     }
 
     fn apply_to(&self, pod: &mut Value, now: &str) {
@@ -102,8 +113,15 @@ impl PodBinding {
     }
 }
 
-fn failed_precondition(field: &str, expected: &str, actual: &str) -> String {
-    format!("Precondition failed: {field} in precondition: {expected}, {field} in object meta: {actual}")
+fn check_precondition<'a>(
+    field: &'static str,
+    expected: &'a str,
+    actual: &'a str,
+) -> Result<(), BindingConflict<'a>> {
+    if expected != actual {
+        return Err(BindingConflict::Precondition { field, expected, actual });
+    }
+    Ok(())
 }
 
 /// Adds entries to the pod's `labels` or `annotations`.

@@ -137,6 +137,7 @@ impl<'k> ExpectedBodyKind<'k> {
             return Error::bad_request(error.for_kind(self.kind, self.version));
         };
 
+        // The error is about the patch and not about an object, so it has no kind or name.
         let errors = vec![FieldError::invalid("patch", String::from_utf8_lossy(patch), error.to_string())];
         Error::Invalid { kind: String::new(), group: String::new(), name: String::new(), errors }
     }

@@ -20,7 +20,7 @@ use kube_store::{
 use serde_json::Value;
 use tokio::sync::Mutex;
 
-use super::{Registry, ResourceRequestContext, stored_bytes};
+use super::{ABSENT_REVISION, Registry, ResourceRequestContext, stored_bytes};
 use crate::policy::admission::ensure_not_terminating;
 use crate::policy::admission::quota::{
     QuotaObjectChange, calculate_usage, charge, check_constraints, is_counted, resources_without_usage,
@@ -54,7 +54,7 @@ pub(super) struct ConditionalWrite<'s> {
     pub(super) old: Option<&'s Value>,
     /// The object after the write, if any.
     pub(super) new: Option<&'s Value>,
-    /// The expected `mod_revision`, or 0 if the key must not exist.
+    /// The expected `mod_revision`, which is [`ABSENT_REVISION`] if the key must not exist.
     pub(super) expected: Revision,
     pub(super) op: Op,
 }
@@ -131,7 +131,8 @@ impl Registry {
             // If the object has the expected revision, the conflict was on a quota or on the namespace.
             let swap = self.swap_with_guards(&key, &write, namespace_guard, charged).await?;
             let is_guard_conflict = match &swap {
-                Swap::Conflict(current) => current.as_ref().map_or(0, |kv| kv.mod_revision) == write.expected,
+                Swap::Conflict(Some(current)) => current.mod_revision == write.expected,
+                Swap::Conflict(None) => write.expected == ABSENT_REVISION,
                 Swap::Done(_) => false,
             };
             if !is_guard_conflict {
@@ -156,7 +157,7 @@ impl Registry {
         is_retry: bool,
     ) -> Result<Option<Compare>> {
         let name = subject.namespace.as_str();
-        let is_create = write.expected == 0;
+        let is_create = write.expected == ABSENT_REVISION;
         if !is_create || name.is_empty() || !subject.kind.is_namespaced() {
             return Ok(None);
         }

@@ -25,7 +25,8 @@ impl ServiceIpOrPort {
             .collect()
     }
 
-    /// Parses a ClusterIP or NodePort from the value of a Service field.
+    /// Parses a ClusterIP or NodePort from the value of a Service field. Returns `None` for the values that request
+    /// none: an absent or empty field, the `None` of a headless Service, and port 0.
     pub(super) fn from_field(field: &Value) -> Option<Self> {
         match field {
             Value::String(address) => address.parse().ok().map(Self::Address),
@@ -56,6 +57,19 @@ impl ServiceIpOrPort {
             Self::Port(port) => port.into(),
         }
     }
+}
+
+/// The reason why a requested ClusterIP or NodePort cannot be allocated, in upstream's words.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum UnavailableError {
+    #[error("the provided network does not match the current range")]
+    AddressOutOfRange,
+    #[error("provided port is not in the valid range. The range of valid ports is {low}-{high}")]
+    PortOutOfRange { low: u16, high: u16 },
+    #[error("provided IP is already allocated")]
+    AddressInUse,
+    #[error("provided port is already allocated")]
+    PortInUse,
 }
 
 /// Returns the IP family name of an address: `IPv4` or `IPv6`.

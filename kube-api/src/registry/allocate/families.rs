@@ -11,6 +11,9 @@ const SINGLE: &str = "SingleStack";
 const PREFER: &str = "PreferDualStack";
 const REQUIRE: &str = "RequireDualStack";
 
+/// The fields of a Service's spec that determine its IP families.
+const FAMILY_FIELDS: [&str; 3] = ["ipFamilyPolicy", "ipFamilies", "clusterIPs"];
+
 /// A list in a Service's spec that has one entry for each IP family.
 struct PerFamilyList {
     key: &'static str,
@@ -182,9 +185,6 @@ fn unsupported_families(policy: &str, families: &[&str], cluster: &[&str]) -> Ve
     }
     errors
 }
-
-/// The fields of a Service's spec that determine its IP families.
-const FAMILY_FIELDS: [&str; 3] = ["ipFamilyPolicy", "ipFamilies", "clusterIPs"];
 
 /// Whether each IP family field is either omitted or has its stored value.
 fn has_stored_families(spec: &Map<String, Value>, old: &Value) -> bool {

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ipnet::IpNet;
 use kube_api_http::config::Config;
 
-use super::allocation::{ServiceIpOrPort, family};
+use super::allocation::{ServiceIpOrPort, UnavailableError, family};
 use crate::catalog::view::MaterializedView;
 
 /// Addresses are allocated dynamically from the first 2^32 of a CIDR at most.
@@ -65,24 +65,20 @@ impl ServiceIpPortRanges {
         self.cidrs.iter().chain(additional).copied().collect()
     }
 
-    /// Returns the validation message for an IP or port outside the allocatable ranges.
-    pub(super) fn out_of_range_reason(&self, allocation: ServiceIpOrPort) -> Option<String> {
+    /// Checks that an IP or port is inside the allocatable ranges.
+    pub(super) fn check_in_range(&self, allocation: ServiceIpOrPort) -> Result<(), UnavailableError> {
         match allocation {
             ServiceIpOrPort::Address(address) => {
                 if self.all_ranges().iter().any(|range| is_allocatable(range, address)) {
-                    return None;
+                    return Ok(());
                 }
-                Some("the provided network does not match the current range".to_owned())
+                Err(UnavailableError::AddressOutOfRange)
             }
             ServiceIpOrPort::Port(port) => {
                 if u16::try_from(port).is_ok_and(|port| self.ports.contains(&port)) {
-                    return None;
+                    return Ok(());
                 }
-                let low = self.ports.start();
-                let high = self.ports.end();
-                Some(format!(
-                    "provided port is not in the valid range. The range of valid ports is {low}-{high}"
-                ))
+                Err(UnavailableError::PortOutOfRange { low: *self.ports.start(), high: *self.ports.end() })
             }
         }
     }
@@ -144,6 +140,7 @@ fn is_allocatable(range: &IpNet, address: IpAddr) -> bool {
         && (address.is_ipv6() || address != range.broadcast())
 }
 
+/// Returns the address at an offset from the start of a CIDR. [`MAX_HOST_BITS`] keeps offsets within a `u32`.
 fn address_at(range: IpNet, offset: u64) -> IpAddr {
     match range.network() {
         IpAddr::V4(first) => IpAddr::V4((first.to_bits() | u32::try_from(offset).unwrap_or(0)).into()),

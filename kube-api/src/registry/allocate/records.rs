@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::allocation::{ServiceIpOrPort, family};
 use super::ranges::{RANGE_KINDS, usable_ranges};
-use crate::registry::Registry;
+use crate::registry::{ABSENT_REVISION, Registry};
 
 const IP_RECORD_PREFIX: &str = "/registry/networking.k8s.io/ipaddresses/";
 /// The key prefix of NodePort allocation records. It cannot collide with an API group, because CRD groups
@@ -39,7 +39,8 @@ pub(super) struct OwningService<'a> {
 }
 
 impl OwningService<'_> {
-    /// The owner of a value that several stored Services use.
+    /// The owner of a value that several stored Services use. A record has room for only one owner, so it stores
+    /// this as a `parentRef` without a name.
     pub(super) const SEVERAL: Self = Self { namespace: "", name: "" };
 }
 
@@ -53,7 +54,13 @@ pub(super) struct AllocationRecord {
 impl AllocationRecord {
     /// Decodes a record. Returns `None` if it is malformed, or is not named after an IP or a port.
     fn decode(stored: &KeyValue) -> Option<Self> {
-        let object = object::decode(&stored.value, stored.mod_revision).ok()?;
+        let object = match object::decode(&stored.value, stored.mod_revision) {
+            Ok(object) => object,
+            Err(error) => {
+                tracing::debug!(key = ?stored.key, %error, "skipping an allocation record that cannot be decoded");
+                return None;
+            }
+        };
         let allocation = ServiceIpOrPort::from_record_name(meta(&object, "name"))?;
         Some(Self { allocation, revision: stored.mod_revision, object })
     }
@@ -151,16 +158,18 @@ impl Registry {
             record["metadata"]["labels"]["ipaddress.kubernetes.io/ip-family"] = family(address).into();
         }
 
-        // Revision 0 requires the key to be absent, so only one of several concurrent allocations succeeds.
+        // The key must be absent, so only one of several concurrent allocations succeeds.
         let put = PutRequest::new(record_key(allocation), object::encode(&record)?);
-        let swap = self.store.put_if(put, 0).await?;
+        let swap = self.store.put_if(put, ABSENT_REVISION).await?;
         Ok(matches!(swap, Swap::Done(_)))
     }
 
     /// Whether the allocator created the record so long ago that no write of its Service can still be in flight.
     pub(super) fn is_past_grace_period(&self, record: &AllocationRecord) -> bool {
         let grace_secs = self.config.request_timeout.as_secs().max(RECORD_GRACE_SECS);
-        let created = meta(&record.object, "creationTimestamp").parse::<Timestamp>().unwrap_or_default();
+
+        // A record without a valid timestamp counts as old, and one from a server whose clock is ahead as new.
+        let created = meta(&record.object, "creationTimestamp").parse().unwrap_or(Timestamp::UNIX_EPOCH);
         let age_secs = u64::try_from(self.config.clock.now().as_second() - created.as_second()).unwrap_or(0);
 
         age_secs > grace_secs && record.object["metadata"]["labels"][MANAGED_BY_LABEL] == ALLOCATOR_NAME

@@ -6,7 +6,7 @@ use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{list, text};
 use serde_json::{Value, json};
 
-use super::allocation::ServiceIpOrPort;
+use super::allocation::{ServiceIpOrPort, UnavailableError};
 use crate::registry::{ExpectedBodyKind, ResourceRequestContext};
 
 /// A field of a Service spec that holds a ClusterIP or NodePort.
@@ -90,7 +90,7 @@ impl ServiceIpOrPortField {
         subject: &ResourceRequestContext,
         spec: &Value,
         allocation: ServiceIpOrPort,
-        reason: &str,
+        reason: &UnavailableError,
     ) -> Error {
         let name = allocation.name();
         let error = match self {
@@ -99,7 +99,8 @@ impl ServiceIpOrPortField {
                 FieldError::invalid("spec.clusterIPs", json!(spec["clusterIPs"]), detail)
             }
             Self::Port(index) => {
-                FieldError::invalid(format!("spec.ports[{index}].nodePort"), allocation.to_value(), reason)
+                let path = format!("spec.ports[{index}].nodePort");
+                FieldError::invalid(path, allocation.to_value(), reason.to_string())
             }
             Self::HealthCheck => {
                 let message = format!("failed to allocate requested HealthCheck NodePort {name}: {reason}");
@@ -114,6 +115,7 @@ impl ServiceIpOrPortField {
         let field = match self {
             Self::Address(_) => "serviceIP",
             Self::Port(_) => "nodePort",
+            // Upstream's message includes the port, which is 0 because none was allocated.
             Self::HealthCheck => "HealthCheck NodePort 0",
         };
         Error::internal(format!("failed to allocate a {field}: range is full"))

@@ -11,7 +11,7 @@ use kube_api_storage::cache::WatchCache;
 use serde_json::Value;
 use tokio::runtime::Handle;
 
-use super::allocation::ServiceIpOrPort;
+use super::allocation::{ServiceIpOrPort, UnavailableError};
 use super::families;
 use super::records::{OwningService, record_key};
 use super::slot::{ServiceIpOrPortField, allocation_slots};
@@ -180,37 +180,38 @@ impl AllocationTxn<'_> {
 
             // Ports may share a NodePort with each other, but not with the health check.
             let is_shared = slot != ServiceIpOrPortField::HealthCheck && self.allocated.contains(&requested);
-            if !is_shared
-                && !existing.contains(&requested)
-                && let Some(reason) = self.allocate_requested(requested).await?
-            {
-                return Err(slot.unavailable_error(subject, spec, requested, &reason));
+            if !is_shared && !existing.contains(&requested) {
+                self.allocate_requested(slot, spec, requested).await?;
             }
             slot.assign(spec, requested);
         }
         Ok(())
     }
 
-    /// Allocates an explicitly requested ClusterIP or NodePort. Returns the validation message if it is
-    /// unavailable.
-    async fn allocate_requested(&mut self, allocation: ServiceIpOrPort) -> Result<Option<String>> {
-        if let Some(reason) = self.registry.pool.out_of_range_reason(allocation) {
-            return Ok(Some(reason));
+    /// Allocates the ClusterIP or NodePort that a field requests. Fails if it is out of range or in use.
+    async fn allocate_requested(
+        &mut self,
+        slot: ServiceIpOrPortField,
+        spec: &Value,
+        allocation: ServiceIpOrPort,
+    ) -> Result<()> {
+        if let Err(reason) = self.registry.pool.check_in_range(allocation) {
+            return Err(slot.unavailable_error(self.subject, spec, allocation, &reason));
         }
         if self.try_allocate(allocation).await? {
-            return Ok(None);
+            return Ok(());
         }
 
         // Reclaiming deletes a record, which a dry run must not do.
         if !self.dry_run && self.reclaim_leaked(allocation).await? {
-            return Ok(None);
+            return Ok(());
         }
 
         let reason = match allocation {
-            ServiceIpOrPort::Address(_) => "provided IP is already allocated",
-            ServiceIpOrPort::Port(_) => "provided port is already allocated",
+            ServiceIpOrPort::Address(_) => UnavailableError::AddressInUse,
+            ServiceIpOrPort::Port(_) => UnavailableError::PortInUse,
         };
-        Ok(Some(reason.to_owned()))
+        Err(slot.unavailable_error(self.subject, spec, allocation, &reason))
     }
 
     /// Reclaims a ClusterIP or NodePort that an interrupted write leaked. Returns whether the Service may use it.

@@ -35,13 +35,19 @@ pub(super) async fn bind(
 
     let pod_binding = PodBinding {
         node: text(&binding, "/target/name").to_owned(),
-        uid: meta(&binding, "uid").to_owned(),
-        resource_version: meta(&binding, "resourceVersion").to_owned(),
+        uid: precondition(&binding, "uid"),
+        resource_version: precondition(&binding, "resourceVersion"),
         labels: string_map(&binding, "/metadata/labels"),
         annotations: string_map(&binding, "/metadata/annotations"),
     };
     registry.bind_pod(subject, &pod_binding, options).await?;
     Ok(created_status())
+}
+
+/// Returns the value that the Binding requires in a metadata field of its pod, if it requires one.
+fn precondition(binding: &Value, field: &str) -> Option<String> {
+    let value = meta(binding, field);
+    if value.is_empty() { None } else { Some(value.to_owned()) }
 }
 
 /// Validates the Binding, so that it cannot make the pod invalid.
