@@ -4,6 +4,7 @@
 //! has no effect. An error in a policy surfaces only when the policy matches a request, and is handled
 //! according to its `failurePolicy`.
 
+mod action;
 mod error;
 mod mutating;
 mod mutation;
@@ -21,11 +22,12 @@ use tokio::time::Instant;
 
 use super::AdmissionMetrics;
 use super::expression::{CelInputs, ExpressionError, MatchConditions, environment};
-use super::matching::{AdmissionAttributes, MatchedApiVersion, RequestMatcher, string_list};
+use super::matching::{AdmissionAttributes, MatchedApiVersion, RequestMatcher};
 use super::webhook::GROUP;
 use crate::catalog::view::{StaticGroupResource, WatchedObjects};
 use crate::policy::auth::Authorizer;
 
+use action::ValidationAction;
 use error::ConfigError;
 use params::{ParamKind, ParamRef};
 
@@ -75,8 +77,8 @@ struct PolicyBinding {
     policy_name: String,
     matcher: Option<RequestMatcher>,
     param_ref: Option<ParamRef>,
-    /// The binding's `validationActions`: `Deny`, `Warn` or `Audit`.
-    actions: Vec<String>,
+    /// The binding's `validationActions`. A binding of a mutating policy has none.
+    actions: Vec<ValidationAction>,
 }
 
 /// Compiles the policies of one kind with their bindings, sorted by name.
@@ -187,7 +189,11 @@ impl PolicyBinding {
             policy_name: text(spec, "/policyName").to_owned(),
             matcher: object_field(spec, "matchResources").map(RequestMatcher::for_binding),
             param_ref: object_field(spec, "paramRef").map(ParamRef::new),
-            actions: string_list(spec, "/validationActions"),
+            actions: list(spec, "/validationActions")
+                .iter()
+                .filter_map(Value::as_str)
+                .map(ValidationAction::parse)
+                .collect(),
         }
     }
 }

@@ -15,6 +15,7 @@ use super::super::expression::{COST_BUDGET, CelInputs, evaluate_with_authorizer}
 use super::super::matching::AdmissionAttributes;
 use super::super::source::{AdmissionSource, SourceFactory};
 use super::super::{Admission, Review};
+use super::action::ValidationAction;
 use super::error::ConfigError;
 use super::validation::{CompiledPolicyValidations, ValidationFailure};
 use super::{BoundPolicy, CompiledPolicy, PolicyBinding, VALIDATING, compile_policies, config_error_message};
@@ -140,7 +141,7 @@ impl ValidatingAdmissionPolicyPlugin {
         match policy.conditions_match(attrs, authorizer, inputs).await {
             Ok(true) => {}
             Ok(false) => return Vec::new(),
-            Err(error) => return vec![ValidationFailure::from_error(0, &error)],
+            Err(error) => return vec![ValidationFailure::from_error(None, &error)],
         }
 
         let user = attrs.review.user;
@@ -150,7 +151,8 @@ impl ValidatingAdmissionPolicyPlugin {
                 policy.rules.failures(evaluator)
             })
             .await;
-        let mut failures = validated.unwrap_or_else(|error| vec![ValidationFailure::from_error(0, &error)]);
+        let mut failures =
+            validated.unwrap_or_else(|error| vec![ValidationFailure::from_error(None, &error)]);
 
         // The audit annotations have a budget of their own, and are evaluated even if a validation failed.
         let annotated =
@@ -167,7 +169,7 @@ impl ValidatingAdmissionPolicyPlugin {
                     }
                 }
             }
-            Ok(Err(error)) | Err(error) => failures.push(ValidationFailure::from_error(0, &error)),
+            Ok(Err(error)) | Err(error) => failures.push(ValidationFailure::from_error(None, &error)),
         }
         failures
     }
@@ -190,19 +192,22 @@ fn apply_validation_actions(
     let recorder = &review.context.recorder;
     let mut result = Ok(());
     for action in &binding.actions {
-        record_check(policy, binding, failure, &action.to_lowercase(), elapsed);
-        match action.as_str() {
-            "Deny" => result = Err(denial(policy, Some(binding), review, &failure.reason, &failure.message)),
-            "Warn" => recorder.warn(format!(
+        record_check(policy, binding, failure, action.metric_label(), elapsed);
+        match action {
+            ValidationAction::Deny => {
+                result =
+                    Err(denial(policy, Some(binding), review, failure.reason.as_deref(), &failure.message));
+            }
+            ValidationAction::Warn => recorder.warn(format!(
                 "Validation failed for ValidatingAdmissionPolicy '{}' with binding '{}': {}",
                 policy.name, binding.name, failure.message
             )),
-            _ => {
+            ValidationAction::Audit => {
                 let item = json!({
                     "message": failure.message,
                     "policy": policy.name,
                     "binding": binding.name,
-                    "expressionIndex": failure.index,
+                    "expressionIndex": failure.index.unwrap_or(0),
                     "validationActions": binding.actions,
                 });
                 recorder.annotate_item(FAILURE_ANNOTATION, item);
@@ -239,22 +244,23 @@ fn handle_config_error(
         );
         return Ok(());
     }
-    Err(denial(policy, binding, review, "Invalid", &config_error_message(binding, error)))
+    Err(denial(policy, binding, review, None, &config_error_message(binding, error)))
 }
 
-/// Builds the error for a denied request. `reason` is the `Status` reason, which determines the status code.
+/// Builds the error for a denied request. `reason` is the `Status` reason, which determines the status code and
+/// defaults to `Invalid`.
 fn denial(
     policy: &ValidatingPolicy,
     binding: Option<&PolicyBinding>,
     review: &Review<'_>,
-    reason: &str,
+    reason: Option<&str>,
     detail: &str,
 ) -> Error {
     let with_binding = binding.map_or_default(|binding| format!(" with binding '{}'", binding.name));
     let message =
         format!("ValidatingAdmissionPolicy '{}'{with_binding} denied request: {detail}", policy.name);
 
-    let reason = if reason.is_empty() { "Invalid" } else { reason };
+    let reason = reason.unwrap_or("Invalid");
     let code = match reason {
         "Forbidden" => StatusCode::FORBIDDEN,
         "Unauthorized" => StatusCode::UNAUTHORIZED,

@@ -26,7 +26,7 @@ struct ValidationRule {
     expression: CompiledExpression,
     message: String,
     message_expression: Option<CompiledExpression>,
-    reason: String,
+    reason: Option<String>,
 }
 
 #[derive(Debug)]
@@ -38,18 +38,18 @@ struct AuditAnnotation {
 /// A validation that evaluated to false or could not be evaluated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ValidationFailure {
-    /// The index of the validation in the policy, or 0 for an error that belongs to no single validation.
-    pub(super) index: usize,
+    /// The index of the validation in the policy, or `None` for an error that belongs to no single validation.
+    pub(super) index: Option<usize>,
     pub(super) message: String,
-    /// The `Status` reason. Empty means `Invalid`.
-    pub(super) reason: String,
+    /// The `Status` reason, if the validation sets one.
+    pub(super) reason: Option<String>,
     /// The `error_type` metric label, if the validation could not be evaluated.
     pub(super) error_type: Option<&'static str>,
 }
 
 impl ValidationFailure {
     /// Creates the failure for an expression that could not be evaluated.
-    pub(super) fn from_error(index: usize, error: &ExpressionError) -> Self {
+    pub(super) fn from_error(index: Option<usize>, error: &ExpressionError) -> Self {
         let error_type = match error {
             ExpressionError::Compile(_) => "compile_error",
             ExpressionError::OutOfBudget => "out_of_budget",
@@ -57,7 +57,7 @@ impl ValidationFailure {
             | ExpressionError::AnnotationType { .. }
             | ExpressionError::Aggregate(_) => "invalid_error",
         };
-        Self { index, message: error.to_string(), reason: String::new(), error_type: Some(error_type) }
+        Self { index, message: error.to_string(), reason: None, error_type: Some(error_type) }
     }
 }
 
@@ -88,9 +88,14 @@ impl CompiledPolicyValidations {
                 Ok(_) => {
                     let message = rule.message(evaluator)?;
                     let reason = rule.reason.clone();
-                    failures.push(ValidationFailure { index, message, reason, error_type: None });
+                    failures.push(ValidationFailure {
+                        index: Some(index),
+                        message,
+                        reason,
+                        error_type: None,
+                    });
                 }
-                Err(error) => failures.push(ValidationFailure::from_error(index, &error)),
+                Err(error) => failures.push(ValidationFailure::from_error(Some(index), &error)),
             }
         }
         Ok(failures)
@@ -134,11 +139,15 @@ impl ValidationRule {
             "" => None,
             source => Some(compile(environment, source)),
         };
+        let reason = match text(rule, "/reason") {
+            "" => None,
+            reason => Some(reason.to_owned()),
+        };
         Self {
             expression: compile(environment, text(rule, "/expression")),
             message: text(rule, "/message").trim().to_owned(),
             message_expression,
-            reason: text(rule, "/reason").to_owned(),
+            reason,
         }
     }
 

@@ -70,16 +70,35 @@ pub(super) struct CompiledValidationRule {
     pub(super) message: String,
 }
 
+/// A key of the user's `extra` attributes, and the CEL expression for its values.
+#[derive(Debug)]
+pub(super) struct CompiledExtraMapping {
+    pub(super) key: String,
+    pub(super) expression: AuthConfigExpression,
+}
+
+/// A claim that a token must have, with exactly this value.
+#[derive(Debug)]
+pub(super) struct RequiredClaim {
+    pub(super) claim: String,
+    pub(super) required_value: String,
+}
+
+/// A provider's compiled `claimValidationRules`.
+#[derive(Debug)]
+pub(super) struct ClaimRules {
+    pub(super) required_claims: Vec<RequiredClaim>,
+    pub(super) expressions: Vec<CompiledValidationRule>,
+}
+
 /// The compiled claim mappings and validation rules of one provider.
 #[derive(Debug)]
 pub(super) struct ClaimMapper {
     pub(super) username: UserAttributeSource,
     pub(super) groups: Option<UserAttributeSource>,
     pub(super) uid: Option<UserAttributeSource>,
-    pub(super) extra: Vec<(String, AuthConfigExpression)>,
-    /// The required claims and their values.
-    pub(super) required_claims: Vec<(String, String)>,
-    pub(super) claim_rules: Vec<CompiledValidationRule>,
+    pub(super) extra: Vec<CompiledExtraMapping>,
+    pub(super) claim_rules: ClaimRules,
     pub(super) user_rules: Vec<CompiledValidationRule>,
 }
 
@@ -137,7 +156,7 @@ impl ClaimMapper {
             extra.insert("authentication.kubernetes.io/credential-id".to_owned(), vec![format!("JTI={id}")]);
         }
 
-        for (key, expression) in &self.extra {
+        for CompiledExtraMapping { key, expression } in &self.extra {
             let values = evaluate_strings(expression, scope)?;
             if !values.is_empty() {
                 extra.insert(key.clone(), values);
@@ -147,14 +166,14 @@ impl ClaimMapper {
     }
 
     fn check_claims(&self, claims: &Map<String, Value>, scope: &mut Scope<'_>) -> Result<(), ClaimsError> {
-        for (claim, required_value) in &self.required_claims {
+        for RequiredClaim { claim, required_value } in &self.claim_rules.required_claims {
             match claims.get(claim) {
                 None => return Err(ClaimsError::MissingRequiredClaim { claim: claim.clone() }),
                 Some(Value::String(value)) if value == required_value => {}
                 Some(_) => return Err(ClaimsError::RequiredClaimMismatch { claim: claim.clone() }),
             }
         }
-        check_rules(&self.claim_rules, scope)
+        check_rules(&self.claim_rules.expressions, scope)
     }
 
     fn check_user(&self, user: &User) -> Result<(), ClaimsError> {

@@ -10,7 +10,10 @@ use super::file::{
     AuthenticationConfigFile, ClaimMappings, ClaimValidationRule, ExtraMapping, JwtIssuerConfig,
     PrefixedClaimOrExpression, UserValidationRule,
 };
-use super::mapping::{CLAIMS_ENV, ClaimMapper, CompiledValidationRule, USER_ENV, UserAttributeSource};
+use super::mapping::{
+    CLAIMS_ENV, ClaimMapper, ClaimRules, CompiledExtraMapping, CompiledValidationRule, RequiredClaim,
+    USER_ENV, UserAttributeSource,
+};
 use crate::net::egress::EgressType;
 use crate::net::outbound::client_config;
 use crate::policy::auth::expression::AuthConfigExpression;
@@ -186,8 +189,7 @@ fn compile_mapping(
     errors: &mut FieldErrors,
 ) -> Option<ClaimMapper> {
     let field = |name: &str| format!("{path}.claimMappings.{name}");
-    let (required_claims, claim_rules) =
-        compile_claim_rules(claim_rules, &format!("{path}.claimValidationRules"), errors);
+    let claim_rules = compile_claim_rules(claim_rules, &format!("{path}.claimValidationRules"), errors);
 
     let username_expression = mappings.username.expression.clone();
     if username_expression.is_empty() && mappings.username.claim.is_empty() {
@@ -201,7 +203,7 @@ fn compile_mapping(
 
     // Give up only here, so that the errors of the other fields are reported too.
     let username = username?;
-    let mapping = ClaimMapper { username, groups, uid, extra, required_claims, claim_rules, user_rules };
+    let mapping = ClaimMapper { username, groups, uid, extra, claim_rules, user_rules };
     if uses_unverified_email(&mapping) {
         let detail = "claims.email_verified must be used in claimMappings.username.expression \
             or claimMappings.extra[*].valueExpression or claimValidationRules[*].expression \
@@ -219,8 +221,8 @@ fn uses_unverified_email(mapping: &ClaimMapper) -> bool {
     }
 
     let is_verified = uses_claim(username, "email_verified")
-        || mapping.claim_rules.iter().any(|rule| uses_claim(&rule.condition, "email_verified"))
-        || mapping.extra.iter().any(|(_, value)| uses_claim(value, "email_verified"));
+        || mapping.claim_rules.expressions.iter().any(|rule| uses_claim(&rule.condition, "email_verified"))
+        || mapping.extra.iter().any(|extra| uses_claim(&extra.expression, "email_verified"));
     !is_verified
 }
 
@@ -275,12 +277,8 @@ fn compile_claim_source(
     }
 }
 
-/// Validates `claimValidationRules`, and returns the required claim values and the compiled CEL rules.
-fn compile_claim_rules(
-    rules: Vec<ClaimValidationRule>,
-    path: &str,
-    errors: &mut FieldErrors,
-) -> (Vec<(String, String)>, Vec<CompiledValidationRule>) {
+/// Validates and compiles `claimValidationRules`.
+fn compile_claim_rules(rules: Vec<ClaimValidationRule>, path: &str, errors: &mut FieldErrors) -> ClaimRules {
     let mut seen_claims = BTreeSet::new();
     let mut seen_expressions = BTreeSet::new();
     let mut required_claims = Vec::new();
@@ -299,7 +297,7 @@ fn compile_claim_rules(
                 errors.push(FieldError::invalid(format!("{path}.message"), message, detail));
             }
             require_unique(&mut seen_claims, &claim, &format!("{path}.claim"), errors);
-            required_claims.push((claim, required_value));
+            required_claims.push(RequiredClaim { claim, required_value });
         } else {
             if !required_value.is_empty() {
                 let detail = "may not be specified when expression is set";
@@ -313,7 +311,7 @@ fn compile_claim_rules(
             }
         }
     }
-    (required_claims, compiled)
+    ClaimRules { required_claims, expressions: compiled }
 }
 
 fn compile_user_rules(
@@ -343,7 +341,7 @@ fn compile_extra(
     extra: Vec<ExtraMapping>,
     path: &str,
     errors: &mut FieldErrors,
-) -> Vec<(String, AuthConfigExpression)> {
+) -> Vec<CompiledExtraMapping> {
     let mut seen = BTreeSet::new();
     let mut compiled = Vec::new();
     for (index, ExtraMapping { key, value_expression }) in extra.into_iter().enumerate() {
@@ -359,7 +357,7 @@ fn compile_extra(
             continue;
         }
         match AuthConfigExpression::new(&CLAIMS_ENV, &value_path, &value_expression) {
-            Ok(expression) => compiled.push((key, expression)),
+            Ok(expression) => compiled.push(CompiledExtraMapping { key, expression }),
             Err(error) => errors.push(error),
         }
     }
