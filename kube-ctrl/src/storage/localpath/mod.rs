@@ -139,7 +139,7 @@ impl LocalPathProvisioner {
         let class = self.classes.get(&Key::cluster(class)).ok_or_else(|| not_cached("class", class))?;
         let folder = match plan::provision_request(&claim, &class, node) {
             Ok(request) => self.directories.provision(&request).await,
-            Err(why) => Err(why),
+            Err(unsupported) => Err(unsupported.to_string()),
         };
         Ok(Some(LocalPathReconcileInput::Wanted { claim, class, host, folder }))
     }

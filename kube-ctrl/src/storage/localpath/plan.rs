@@ -6,9 +6,14 @@ use crate::objects::storage::{
     PROVISIONED_BY, SELECTED_NODE, claim_of, requested_class, requested_size, size,
 };
 use crate::runner::{Action, Delete, EventToRecord, Patch, Plan, Severity, Target, TypedResource, reference};
-use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
+use k8s_openapi::api::core::v1::{
+    CSIPersistentVolumeSource, LocalVolumeSource, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm,
+    PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, VolumeNodeAffinity,
+};
 use k8s_openapi::api::storage::v1::StorageClass;
+use kube::api::ObjectMeta;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The PV annotation that names the node holding the volume's directory.
@@ -19,6 +24,21 @@ const FILE_ANNOTATION: &str = "kube-node/local-path-file";
 pub(super) const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 /// The standard external provisioner finalizer, which keeps a PV until its directory is removed.
 const FINALIZER: &str = "external-provisioner.volume.kubernetes.io/finalizer";
+/// The retry interval after a failure to remove a directory.
+const REMOVE_RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
+/// A PVC or its StorageClass asks for a feature that local-path lacks. The text goes into the PVC's Event.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum UnsupportedClaim {
+    #[error("local-path does not support the parameter {key}: {value:?}")]
+    Parameter { key: String, value: String },
+    #[error("local-path does not support block volumes, except in a StorageClass with the parameter sized")]
+    BlockVolume,
+    #[error("local-path does not support data sources")]
+    DataSource,
+    #[error("local-path does not support selectors")]
+    Selector,
+}
 
 /// Derives the PV name from the PVC's UID, so that retries use the same name.
 pub(super) fn volume_name(claim: &PersistentVolumeClaim) -> String {
@@ -33,12 +53,12 @@ fn is_sized(class: &StorageClass) -> bool {
     parameter(class, "sized").is_some_and(|sized| sized == "true")
 }
 
-/// Builds the provisioning request for a PVC. The error is the Event's message that says why the PVC is unsupported.
+/// Builds the provisioning request for a PVC.
 pub(super) fn provision_request(
     claim: &PersistentVolumeClaim,
     class: &StorageClass,
     node: &str,
-) -> Result<ProvisionRequest, String> {
+) -> Result<ProvisionRequest, UnsupportedClaim> {
     let spec = claim.spec.clone().unwrap_or_default();
     let block = spec.volume_mode.as_deref() == Some("Block");
 
@@ -49,20 +69,17 @@ pub(super) fn provision_request(
             _ => false,
         };
         if !is_supported {
-            return Err(format!("local-path does not support the parameter {key}: {value:?}"));
+            return Err(UnsupportedClaim::Parameter { key: key.clone(), value: value.clone() });
         }
     }
     if block && !is_sized(class) {
-        return Err(
-            "local-path does not support block volumes, except in a StorageClass with the parameter sized"
-                .to_owned(),
-        );
+        return Err(UnsupportedClaim::BlockVolume);
     }
     if spec.data_source.is_some() || spec.data_source_ref.is_some() {
-        return Err("local-path does not support data sources".to_owned());
+        return Err(UnsupportedClaim::DataSource);
     }
     if spec.selector.is_some() {
-        return Err("local-path does not support selectors".to_owned());
+        return Err(UnsupportedClaim::Selector);
     }
 
     let mut request = ProvisionRequest::new(node, volume_name(claim));
@@ -122,9 +139,6 @@ fn event<K: TypedResource>(about: &K, severity: Severity, reason: &'static str, 
     EventToRecord { about: reference(about), severity, reason, message }.into()
 }
 
-/// The retry interval after a failure to remove a directory.
-const REMOVE_RETRY_INTERVAL: Duration = Duration::from_secs(30);
-
 pub(super) fn plan(view: &LocalPathReconcileInput) -> Plan {
     let plan = Plan::of(plan_actions(view));
     if matches!(view, LocalPathReconcileInput::Released(_, Err(_))) {
@@ -170,35 +184,58 @@ fn build_volume(
     host: &str,
     path: &str,
 ) -> PersistentVolume {
-    let spec = claim.spec.clone().unwrap_or_default();
-    let on_host = json!({"matchExpressions": [{"key": HOSTNAME_LABEL, "operator": "In", "values": [host]}]});
-    let capacity = spec.resources.and_then(|resources| resources.requests).unwrap_or_default();
-    let node = annotation(&claim.metadata, SELECTED_NODE);
-    let mut volume = json!({
-        "metadata": {
-            "name": volume_name(claim),
-            "annotations": {PROVISIONED_BY: PROVISIONER, NODE_ANNOTATION: node},
-            "finalizers": [FINALIZER],
-        },
-        "spec": {
-            "capacity": {"storage": capacity.get("storage")},
-            "accessModes": spec.access_modes,
-            "volumeMode": spec.volume_mode.as_deref().unwrap_or("Filesystem"),
-            "mountOptions": class.mount_options,
-            "storageClassName": requested_class(claim),
-            "persistentVolumeReclaimPolicy": class.reclaim_policy.as_deref().unwrap_or("Delete"),
-            "claimRef": reference(claim),
-            "nodeAffinity": {"required": {"nodeSelectorTerms": [on_host]}},
-        },
-    });
+    let requested = claim.spec.clone().unwrap_or_default();
+    let mut capacity = requested.resources.and_then(|resources| resources.requests).unwrap_or_default();
+    capacity.retain(|resource, _| resource == "storage");
+
+    let mut spec = PersistentVolumeSpec {
+        capacity: Some(capacity),
+        access_modes: requested.access_modes,
+        volume_mode: Some(requested.volume_mode.unwrap_or_else(|| "Filesystem".to_owned())),
+        mount_options: class.mount_options.clone(),
+        storage_class_name: requested_class(claim).map(str::to_owned),
+        persistent_volume_reclaim_policy: Some(
+            class.reclaim_policy.as_deref().unwrap_or("Delete").to_owned(),
+        ),
+        claim_ref: Some(reference(claim)),
+        node_affinity: Some(affinity_to(host)),
+        ..PersistentVolumeSpec::default()
+    };
+
+    let mut annotations = BTreeMap::from([(PROVISIONED_BY.to_owned(), PROVISIONER.to_owned())]);
+    if let Some(node) = annotation(&claim.metadata, SELECTED_NODE) {
+        annotations.insert(NODE_ANNOTATION.to_owned(), node.to_owned());
+    }
 
     if is_sized(class) {
-        volume["metadata"]["annotations"][FILE_ANNOTATION] = path.into();
-        volume["spec"]["csi"] = json!({"driver": DRIVER, "volumeHandle": volume_name(claim), "fsType": parameter(class, "fsType")});
+        annotations.insert(FILE_ANNOTATION.to_owned(), path.to_owned());
+        spec.csi = Some(CSIPersistentVolumeSource {
+            driver: DRIVER.to_owned(),
+            volume_handle: volume_name(claim),
+            fs_type: parameter(class, "fsType").cloned(),
+            ..CSIPersistentVolumeSource::default()
+        });
     } else {
-        volume["spec"]["local"] = json!({"path": path});
+        spec.local = Some(LocalVolumeSource { path: path.to_owned(), fs_type: None });
     }
-    kube_ctrl_json::from_value(&volume).unwrap_or_default()
+
+    let metadata = ObjectMeta {
+        name: Some(volume_name(claim)),
+        annotations: Some(annotations),
+        finalizers: Some(vec![FINALIZER.to_owned()]),
+        ..ObjectMeta::default()
+    };
+    PersistentVolume { metadata, spec: Some(spec), status: None }
+}
+
+fn affinity_to(host: &str) -> VolumeNodeAffinity {
+    let on_host = NodeSelectorRequirement {
+        key: HOSTNAME_LABEL.to_owned(),
+        operator: "In".to_owned(),
+        values: Some(vec![host.to_owned()]),
+    };
+    let term = NodeSelectorTerm { match_expressions: Some(vec![on_host]), match_fields: None };
+    VolumeNodeAffinity { required: Some(NodeSelector { node_selector_terms: vec![term] }) }
 }
 
 /// Expands a volume. A plain directory has no size limit, so only the PV and PVC capacities change. A volume
