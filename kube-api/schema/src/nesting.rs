@@ -17,6 +17,9 @@ pub const PARSER_LIMIT: usize = 127;
 /// written in Rust.
 pub const MAX_DEPTH: usize = 120;
 
+/// The number of bytes whose brackets are counted at once. The count must fit a `u8`.
+const COUNTING_CHUNK: usize = 224;
+
 /// Returns the nesting depth of a JSON text, which is 0 for a scalar.
 pub fn depth(json: &[u8]) -> usize {
     let mut current = 0_usize;
@@ -62,9 +65,6 @@ pub fn depth_above(json: &[u8], limit: usize) -> Option<usize> {
     let levels = depth(json);
     if levels > limit { Some(levels) } else { None }
 }
-
-/// The number of bytes whose brackets are counted at once. The count must fit a `u8`.
-const COUNTING_CHUNK: usize = 224;
 
 /// Counts the opening brackets in `bytes` that are not closed by the byte at the same index of `following`.
 #[inline]

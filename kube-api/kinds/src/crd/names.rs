@@ -10,6 +10,15 @@ use serde_json::{Map, Value};
 
 use super::definition::items;
 
+/// The fields of `spec.names` that can conflict, each with its reason in the `NamesAccepted` condition.
+const CONFLICT_REASONS: [(&str, &str); 5] = [
+    ("plural", "PluralConflict"),
+    ("singular", "SingularConflict"),
+    ("shortNames", "ShortNamesConflict"),
+    ("kind", "KindConflict"),
+    ("listKind", "ListKindConflict"),
+];
+
 /// The resource and kind names that the CRDs of one API group have been granted.
 #[derive(Debug, Default)]
 pub struct UsedCrdNames<'d> {
@@ -66,15 +75,6 @@ pub fn accept_names(crd: &Value, used_names: &UsedCrdNames<'_>) -> (Value, Optio
     accept_requested(&mut accepted, requested, "categories");
     (Value::Object(accepted), conflict)
 }
-
-/// The fields of `spec.names` that can conflict, each with its reason in the `NamesAccepted` condition.
-const CONFLICT_REASONS: [(&str, &str); 5] = [
-    ("plural", "PluralConflict"),
-    ("singular", "SingularConflict"),
-    ("shortNames", "ShortNamesConflict"),
-    ("kind", "KindConflict"),
-    ("listKind", "ListKindConflict"),
-];
 
 /// Returns the names in a field that holds either one name or a list of them.
 fn name_list(field: &Value) -> Vec<&str> {

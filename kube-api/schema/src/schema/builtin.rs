@@ -9,6 +9,9 @@ use super::node::{LazyDefinition, SchemaRef};
 use super::parse;
 use crate::level::{LEVEL_COUNT, Level};
 
+const API_PREFIX: &str = "io.k8s.api.";
+const META_PREFIX: &str = "io.k8s.apimachinery.pkg.apis.";
+
 struct BuiltinDefinitions {
     slots: Vec<LazyDefinition>,
     by_name: HashMap<&'static str, usize>,
@@ -64,9 +67,6 @@ pub(super) fn by_short_name(level: Level, name: &str) -> Option<SchemaRef> {
     let table = table(level);
     table.slots.get(*table.by_name.get(name)?).map(SchemaRef::builtin)
 }
-
-const API_PREFIX: &str = "io.k8s.api.";
-const META_PREFIX: &str = "io.k8s.apimachinery.pkg.apis.";
 
 /// Abbreviates a name as `structure.txt` does: without [`API_PREFIX`], and with `~` for [`META_PREFIX`].
 fn to_short_name(name: &str) -> Cow<'_, str> {

@@ -10,6 +10,9 @@ use super::check::CheckError;
 use super::node::Type;
 use super::walk::SchemaCheckResult;
 
+/// The Unix seconds of Go's zero time (year 1), which means unset.
+const GO_ZERO_TIME: i64 = -62_135_596_800;
+
 pub(super) fn matches_scalar_type(ty: &Type, value: &Value) -> bool {
     match ty {
         Type::String => value.is_string(),
@@ -50,9 +53,6 @@ pub(super) fn canonical_quantity(value: &mut Value, form: QuantityForm) -> Schem
     };
     Ok(())
 }
-
-/// The Unix seconds of Go's zero time (year 1), which means unset.
-const GO_ZERO_TIME: i64 = -62_135_596_800;
 
 /// Rewrites a timestamp in UTC, with the precision of `ty`, which is `Time` or `MicroTime`.
 pub(super) fn canonical_time(value: &mut Value, ty: &Type) -> SchemaCheckResult {

@@ -5,6 +5,9 @@ use serde_json::Value;
 
 use super::{BuiltinRules, pod, warnings};
 
+/// The annotation that counts changes of a DaemonSet's template; legacy controllers read it.
+const TEMPLATE_GENERATION_ANNOTATION: &str = "deprecated.daemonset.template.generation";
+
 fn default_template(object: &mut Value) {
     pod::default_template(object, "/spec/template");
 }
@@ -36,9 +39,6 @@ pub(super) fn daemon_set() -> BuiltinRules {
         ..with_template()
     }
 }
-
-/// The annotation that counts changes of a DaemonSet's template; legacy controllers read it.
-const TEMPLATE_GENERATION_ANNOTATION: &str = "deprecated.daemonset.template.generation";
 
 fn set_template_generation(set: &mut Value, generation: i64) {
     if let Some(annotations) = super::object_at(set, &["metadata", "annotations"]) {

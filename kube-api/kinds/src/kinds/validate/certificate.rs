@@ -26,6 +26,11 @@ pub(super) const SIGNING_REQUEST: &[FieldRule] = &[
     ("spec.expirationSeconds", AtLeast(600, "may not specify a duration less than 600 seconds (10 minutes)")),
 ];
 
+/// The well-known CSR condition types, which must be `True` and cannot be removed.
+const CONDITION_TYPES: [&str; 3] = ["Approved", "Denied", "Failed"];
+/// The condition types that only the `approval` subresource may set.
+const APPROVAL_CONDITION_TYPES: [&str; 2] = ["Approved", "Denied"];
+
 #[rustfmt::skip]
 const USAGES: &[&str] = &[
     "any", "cert sign", "client auth", "code signing", "content commitment", "crl sign", "data encipherment",
@@ -80,11 +85,6 @@ fn first_label_error(name: &str, validate: FormatValidator) -> Option<String> {
     }
     None
 }
-
-/// The well-known CSR condition types, which must be `True` and cannot be removed.
-const CONDITION_TYPES: [&str; 3] = ["Approved", "Denied", "Failed"];
-/// The condition types that only the `approval` subresource may set.
-const APPROVAL_CONDITION_TYPES: [&str; 2] = ["Approved", "Denied"];
 
 /// Returns a CSR's conditions of the given type.
 fn conditions_of_type<'v>(request: &'v Value, ty: &str) -> Vec<&'v Value> {

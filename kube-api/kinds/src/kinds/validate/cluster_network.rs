@@ -10,6 +10,10 @@ use super::{
     ErrorList, FieldPath, FieldRule, JsonLookupExt, SPEC, formats, is_true, items, names, number, text,
 };
 
+/// The limits of an APIService's `groupPriorityMinimum` and `versionPriority`.
+const MAX_GROUP_PRIORITY: i64 = 20_000;
+const MAX_VERSION_PRIORITY: i64 = 1_000;
+
 pub(super) const IP_ADDRESS: &[FieldRule] = &[
     ("metadata.name", Format(canonical_ip_errors)),
     ("spec!.parentRef", Required("")),
@@ -131,9 +135,6 @@ fn validate_api_service(errors: &mut ErrorList, object: &Value, _: &FieldPath<'_
     validate_priority(errors, spec, "versionPriority", MAX_VERSION_PRIORITY);
     validate_service_and_tls(errors, spec);
 }
-
-const MAX_GROUP_PRIORITY: i64 = 20_000;
-const MAX_VERSION_PRIORITY: i64 = 1_000;
 
 fn validate_priority(errors: &mut ErrorList, spec: &Value, key: &str, max: i64) {
     let priority = number(spec, key).unwrap_or_default();

@@ -12,6 +12,9 @@ const MAX_QUEUES: i64 = 10_000_000;
 const MAX_PRECEDENCE: i64 = 10_000;
 /// The number of hash bits available for shuffle sharding requests onto queues.
 const HASH_BITS: f64 = 60.0;
+/// Each FlowSchema subject kind, with the field that describes the subject.
+const SUBJECT_FIELDS: [(&str, &str); 3] =
+    [("Group", "group"), ("ServiceAccount", "serviceAccount"), ("User", "user")];
 
 pub(super) const FLOW_SCHEMA: &[FieldRule] = &[
     ("", With(validate_matching_precedence)),
@@ -59,10 +62,6 @@ fn validate_rule(errors: &mut ErrorList, rule: &Value, path: &FieldPath<'_>) {
         validate_non_resource_rule(errors, non_resource_rule, &path);
     }
 }
-
-/// Each FlowSchema subject kind, with the field that describes the subject.
-const SUBJECT_FIELDS: [(&str, &str); 3] =
-    [("Group", "group"), ("ServiceAccount", "serviceAccount"), ("User", "user")];
 
 /// Validates that a subject sets the field for its `kind`, and no other.
 fn validate_subject(errors: &mut ErrorList, subject: &Value, path: &FieldPath<'_>) {

@@ -10,6 +10,9 @@ use super::check::FieldConstraint::{
 };
 use super::{ErrorList, FieldPath, FieldRule, SPEC, each, formats, has, names, quota, text};
 
+/// The spec fields that cannot change once they are set, each with its name in the error message.
+const SET_ONCE_FIELDS: [(&str, &str); 2] = [("podCIDRs", "podCIDR"), ("providerID", "providerID")];
+
 pub(super) const NODE: &[FieldRule] = &[
     // Upstream reports taint errors under `metadata`, because taints were once annotations.
     ("spec", ReportAs("metadata", &Include(TAINTS))),
@@ -80,9 +83,6 @@ fn has_one_cidr_per_family(ranges: &Value) -> bool {
 fn is_ipv6(range: &Value) -> bool {
     range.as_str().is_some_and(|range| range.contains(':'))
 }
-
-/// The spec fields that cannot change once they are set, each with its name in the error message.
-const SET_ONCE_FIELDS: [(&str, &str); 2] = [("podCIDRs", "podCIDR"), ("providerID", "providerID")];
 
 fn validate_set_once_fields(new: &Value, old: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();

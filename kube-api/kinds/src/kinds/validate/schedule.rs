@@ -26,13 +26,14 @@ pub(super) const CRON_JOB: &[FieldRule] = &[
     ),
 ];
 
+/// The time zones are bundled, because a container may have no zoneinfo files.
+static ZONES: LazyLock<TimeZoneDatabase> = LazyLock::new(TimeZoneDatabase::bundled);
+
 fn forbid_manual_selector(errors: &mut ErrorList, job: &Value, path: &FieldPath<'_>) {
     if is_true(job, "manualSelector") {
         errors.add(FieldError::not_supported(path.child("manualSelector"), true, &["nil", "false"]));
     }
 }
-
-static ZONES: LazyLock<TimeZoneDatabase> = LazyLock::new(TimeZoneDatabase::bundled);
 
 fn validate_schedule(given: &str) -> Vec<String> {
     let mut messages = Vec::new();

@@ -28,6 +28,20 @@ pub(super) const STATEFUL_SET: &[FieldRule] = &[
     ("spec", Update(validate_spec_update)),
 ];
 
+/// Pod fields that the `StatefulSet` controller overwrites, so errors in the template are ignored.
+const OVERWRITTEN_FIELDS: [&str; 2] = ["spec.template.spec.hostname", "spec.template.spec.subdomain"];
+
+/// The mutable fields of a `StatefulSet` spec.
+const MUTABLE_FIELDS: [&str; 7] = [
+    "replicas",
+    "ordinals",
+    "template",
+    "updateStrategy",
+    "revisionHistoryLimit",
+    "persistentVolumeClaimRetentionPolicy",
+    "minReadySeconds",
+];
+
 fn validate_selector_and_template(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
     validate_workload_selector(errors, spec, WorkloadKind::StatefulSet);
 
@@ -36,11 +50,8 @@ fn validate_selector_and_template(errors: &mut ErrorList, spec: &Value, path: &F
     volume::validate_volumes(errors, &claims, &path.child("template.spec"));
     validate_long_running_template(errors, spec, "StatefulSet", items(&claims, "volumes"));
 
-    errors.0.retain(|error| !OVERWRITTEN.contains(&error.path.as_str()));
+    errors.0.retain(|error| !OVERWRITTEN_FIELDS.contains(&error.path.as_str()));
 }
-
-/// Pod fields that the `StatefulSet` controller overwrites, so errors in the template are ignored.
-const OVERWRITTEN: [&str; 2] = ["spec.template.spec.hostname", "spec.template.spec.subdomain"];
 
 fn validate_update_strategy(errors: &mut ErrorList, strategy: &Value, path: &FieldPath<'_>) {
     let rolling = strategy.get("rollingUpdate");
@@ -68,17 +79,6 @@ fn validate_update_strategy(errors: &mut ErrorList, strategy: &Value, path: &Fie
         }
     }
 }
-
-/// The mutable fields of a `StatefulSet` spec.
-const MUTABLE_FIELDS: [&str; 7] = [
-    "replicas",
-    "ordinals",
-    "template",
-    "updateStrategy",
-    "revisionHistoryLimit",
-    "persistentVolumeClaimRetentionPolicy",
-    "minReadySeconds",
-];
 
 fn immutable_fields(spec: &Value) -> impl Iterator<Item = (&String, &Value)> {
     let fields = spec.as_object().into_iter().flatten();

@@ -17,6 +17,9 @@ pub(super) const DEPLOYMENT: &[FieldRule] =
 pub(super) const DAEMON_SET: &[FieldRule] =
     &[("", Object(validate_daemon_set)), ("spec.selector", Immutable)];
 
+/// The fields of an update strategy, in the order in which error messages show them.
+pub(super) const STRATEGY_FIELDS: [&str; 2] = ["type", "rollingUpdate"];
+
 fn spec(object: &Value) -> &Value {
     object.get("spec").unwrap_or(&Value::Null)
 }
@@ -71,8 +74,6 @@ fn validate_deployment(object: &Value) -> Vec<FieldError> {
     }
     errors.0
 }
-
-pub(super) const STRATEGY_FIELDS: [&str; 2] = ["type", "rollingUpdate"];
 
 fn validate_deployment_strategy(errors: &mut ErrorList, strategy: &Value) {
     let path = &SPEC.child("strategy");

@@ -29,7 +29,7 @@ enum DefaultingPathStep {
     Descend(String),
     DescendOrCreate(String),
     EachItem(String),
-    IfEquals(String, String),
+    IfEquals { field: String, value: String },
 }
 
 #[derive(Debug, Clone)]
@@ -66,7 +66,7 @@ impl DefaultingRules {
     fn parse<'l>(lines: impl Iterator<Item = &'l str>) -> Self {
         let mut all = Self::NONE;
         for line in lines.flat_map(expand_braces) {
-            if let Some((steps, default)) = parse_rule(&line) {
+            if let Ok((steps, default)) = parse_rule(&line) {
                 all.add(&steps, default);
             }
         }
@@ -113,7 +113,7 @@ impl DefaultingPathStep {
     fn field(&self) -> Option<&str> {
         match self {
             Self::Descend(name) | Self::DescendOrCreate(name) | Self::EachItem(name) => Some(name),
-            Self::IfEquals(..) => None,
+            Self::IfEquals { .. } => None,
         }
     }
 }
@@ -160,7 +160,7 @@ impl DefaultingRule {
                     }
                 }
             }
-            Self::Nested(DefaultingPathStep::IfEquals(field, value), nested) => {
+            Self::Nested(DefaultingPathStep::IfEquals { field, value }, nested) => {
                 if map.get(map_key(field)).and_then(Value::as_str).unwrap_or_default() == value.as_str() {
                     nested.apply_to_map(map);
                 }

@@ -14,16 +14,25 @@ pub(super) fn expand_braces(line: &str) -> Vec<String> {
     vec![line.to_owned()]
 }
 
-/// Parses a rule into the steps to the parent object and the default to set there; `None` if it is malformed.
-pub(super) fn parse_rule(line: &str) -> Option<(Vec<DefaultingPathStep>, FieldDefault)> {
-    let (path, value) = line.split_once("= ")?;
-    let value = serde_json::from_str(value.trim()).ok()?;
+/// The reason why a line is not a defaulting rule.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ParseRuleError {
+    #[error("expected `path = JSON`")]
+    MissingValue,
+    #[error("the default value is not JSON")]
+    InvalidValue(#[source] serde_json::Error),
+}
+
+/// Parses a rule into the steps to the parent object and the default to set there.
+pub(super) fn parse_rule(line: &str) -> Result<(Vec<DefaultingPathStep>, FieldDefault), ParseRuleError> {
+    let (path, value) = line.split_once("= ").ok_or(ParseRuleError::MissingValue)?;
+    let value = serde_json::from_str(value.trim()).map_err(ParseRuleError::InvalidValue)?;
     let zero_is_unset = path.ends_with('~');
     let path = path.trim_suffix('~').trim();
 
     let (parents, field) = path.rsplit_once('.').unwrap_or(("", path));
     let steps = parents.split('.').flat_map(parse_segment).collect();
-    Some((steps, FieldDefault { field: field.to_owned(), value, zero_is_unset }))
+    Ok((steps, FieldDefault { field: field.to_owned(), value, zero_is_unset }))
 }
 
 /// Parses one segment of a path: a name, a condition, or a name followed by a condition.
@@ -42,7 +51,7 @@ fn parse_segment(segment: &str) -> Vec<DefaultingPathStep> {
     if let Some(condition) = condition.strip_suffix(')')
         && let Some((field, value)) = condition.split_once('=')
     {
-        steps.push(DefaultingPathStep::IfEquals(field.to_owned(), value.to_owned()));
+        steps.push(DefaultingPathStep::IfEquals { field: field.to_owned(), value: value.to_owned() });
     }
     steps
 }

@@ -37,7 +37,7 @@ fn defaults_table_has_only_valid_rules_and_kinds() {
     };
     for line in kube_api_schema::defaulting_rules(Level::LATEST).flat_map(str::lines) {
         let is_valid = if line.starts_with(' ') {
-            expand_braces(line).iter().all(|line| parse_rule(line).is_some())
+            expand_braces(line).iter().all(|line| parse_rule(line).is_ok())
         } else {
             line.split_whitespace().all(|name| name == "PodSpec" || exists(name))
         };

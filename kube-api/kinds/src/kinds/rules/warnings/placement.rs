@@ -5,6 +5,10 @@ use serde_json::Value;
 
 use super::{list, text};
 
+const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
+const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
+const NULL_SELECTOR_WARNING: &str = "a null labelSelector results in matching no pod";
+
 /// The deprecated node labels, each with its warning.
 const DEPRECATED_NODE_LABELS: [(&str, &str); 8] = [
     ("beta.kubernetes.io/arch", "deprecated since v1.14; use \"kubernetes.io/arch\" instead"),
@@ -61,12 +65,6 @@ pub(super) fn scheduling_warnings(spec: &Value, path: &str) -> Vec<String> {
     }
     warnings
 }
-
-const NULL_SELECTOR_WARNING: &str = "a null labelSelector results in matching no pod";
-
-const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
-
-const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
 fn node_affinity(warnings: &mut Vec<String>, affinity: &Value, path: &str) {
     let required = list(affinity, &format!("/nodeAffinity/{REQUIRED}/nodeSelectorTerms"));
