@@ -38,7 +38,7 @@ pub(crate) enum CelTypeKind {
     /// The type of type values, such as the result of `type(x)`.
     Type(Arc<Type>),
     List(Arc<Type>, ListType),
-    Map(Arc<[Type; 2]>),
+    Map(MapType),
     Optional(Arc<Type>),
     ObjectType(Arc<ObjectType>),
     /// An opaque library type, such as `kubernetes.Quantity`.
@@ -58,6 +58,24 @@ pub(crate) enum ListType {
     Set,
     /// Elements are identified by these key fields (`x-kubernetes-list-map-keys`).
     Map(Arc<[String]>),
+}
+
+/// The types of a map's keys and values. They are an array so that [`Type::parameters`] can return a slice.
+#[derive(Debug, Clone)]
+pub(crate) struct MapType(Arc<[Type; 2]>);
+
+impl MapType {
+    fn new(key: Type, value: Type) -> Self {
+        Self(Arc::new([key, value]))
+    }
+
+    pub(crate) fn key(&self) -> &Type {
+        &self.0[0]
+    }
+
+    pub(crate) fn value(&self) -> &Type {
+        &self.0[1]
+    }
 }
 
 /// An object type with declared fields.
@@ -141,7 +159,7 @@ impl Type {
     }
 
     pub(crate) fn map_of(key: Self, value: Self) -> Self {
-        Self::new(CelTypeKind::Map(Arc::new([key, value])))
+        Self::new(CelTypeKind::Map(MapType::new(key, value)))
     }
 
     /// CEL's optional type.
@@ -197,7 +215,7 @@ impl Type {
             CelTypeKind::List(inner, _) | CelTypeKind::Optional(inner) | CelTypeKind::Type(inner) => {
                 std::slice::from_ref(inner)
             }
-            CelTypeKind::Map(parts) => parts.as_slice(),
+            CelTypeKind::Map(MapType(parts)) => parts.as_slice(),
             _ => &[],
         }
     }
@@ -209,7 +227,7 @@ impl Type {
             }
             CelTypeKind::Optional(inner) => CelTypeKind::Optional(replace(inner).into()),
             CelTypeKind::Type(inner) => CelTypeKind::Type(replace(inner).into()),
-            CelTypeKind::Map(parts) => CelTypeKind::Map(parts.each_ref().map(replace).into()),
+            CelTypeKind::Map(map) => CelTypeKind::Map(MapType::new(replace(map.key()), replace(map.value()))),
             other => other.clone(),
         };
         Self { kind, max_size: self.max_size }

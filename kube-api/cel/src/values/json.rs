@@ -45,7 +45,7 @@ impl<'d> Value<'d> {
         let is_bytes = |ty: &Type| matches!(ty.kind, CelTypeKind::Bytes);
         match ty.map(|ty| &ty.kind) {
             Some(CelTypeKind::List(element, _)) => is_bytes(element),
-            Some(CelTypeKind::Map(entry)) => is_bytes(&entry[1]),
+            Some(CelTypeKind::Map(map)) => is_bytes(map.value()),
             Some(CelTypeKind::ObjectType(object)) => object.fields.values().any(|field| is_bytes(&field.ty)),
             _ => false,
         }
@@ -122,7 +122,7 @@ impl<'d> JsonObject<'d> {
                     .filter(|value| !value.is_null())
                     .map(|value| Value::typed(value, &field.ty))
             }
-            Some(CelTypeKind::Map(ty)) => self.map.get(key).map(|value| Value::typed(value, &ty[1])),
+            Some(CelTypeKind::Map(ty)) => self.map.get(key).map(|value| Value::typed(value, ty.value())),
             _ => self.map.get(key).map(Value::json),
         }
     }

@@ -100,7 +100,7 @@ impl TypeChecker<'_> {
         let (key, value) = match &ty.kind {
             Kind::List(element, _) if !has_two_variables => return vec![(**element).clone()],
             Kind::List(element, _) => (Type::int(), (**element).clone()),
-            Kind::Map(parts) => (parts[0].clone(), parts[1].clone()),
+            Kind::Map(map) => (map.key().clone(), map.value().clone()),
             _ if self.treat_as_dynamic(&ty) => (Type::dynamic(), Type::dynamic()),
             _ => {
                 let rule = "cannot be range of a comprehension (must be list, map, or dynamic)";

@@ -61,8 +61,9 @@ impl TypeChecker<'_> {
                 self.comprehension(expr.offset, comprehension, &mut operands)
             }
             Node::Bind(parts) => {
-                let value = self.infer(&parts[0]);
-                let body = self.infer_with_locals(std::slice::from_ref(&value.ty), &parts[1]);
+                let [value, body] = &**parts;
+                let value = self.infer(value);
+                let body = self.infer_with_locals(std::slice::from_ref(&value.ty), body);
                 let ty = body.ty.clone();
                 operands = vec![value, body];
                 ty.into()
@@ -130,10 +131,12 @@ impl TypeChecker<'_> {
                 Type::bool()
             }
             Node::List(_) => Type::list(self.join(operands.iter())),
-            Node::Map(_) => Type::map_of(
-                self.join(operands.iter().step_by(2)),
-                self.join(operands.iter().skip(1).step_by(2)),
-            ),
+            Node::Map(_) => {
+                // A map's operands alternate between keys and values.
+                let key = self.join(operands.iter().step_by(2));
+                let value = self.join(operands.iter().skip(1).step_by(2));
+                Type::map_of(key, value)
+            }
             Node::Struct(name, fields) => {
                 for ((field, _), value) in fields.iter().zip(operands) {
                     self.initialize(name, field, value);
@@ -215,7 +218,7 @@ impl TypeChecker<'_> {
         let (target, _) = target.unwrap_optional();
         let found = match &target.kind {
             Kind::ObjectType(object) => object.field(name).map(|field| field.ty.clone()),
-            Kind::Map(parts) => Some(parts[1].clone()),
+            Kind::Map(map) => Some(map.value().clone()),
             Kind::Struct(_) if !self.is_strict() => Some(Type::dynamic()),
             Kind::Struct(structure) => struct_field(structure, name),
             Kind::Opaque(library) if library.starts_with("kubernetes.") => {

@@ -130,10 +130,10 @@ fn child<'t>(ty: &'t Type, step: Step<'_>) -> Option<&'t Type> {
     match (&ty.kind, step) {
         (Kind::ObjectType(object), Step::Field(name)) => object.fields.get(name).map(|field| &field.ty),
         (Kind::List(element, _), Step::Value) => Some(element),
-        (Kind::Map(parts), Step::Key) => Some(&parts[0]),
-        (Kind::Map(parts), Step::Value) => Some(&parts[1]),
+        (Kind::Map(map), Step::Key) => Some(map.key()),
+        (Kind::Map(map), Step::Value) => Some(map.value()),
         // A device's attributes are the only map whose entries upstream finds as fields.
-        (Kind::Map(parts), Step::Field(_)) if matches!(parts[1].kind, Kind::Any) => Some(&parts[1]),
+        (Kind::Map(map), Step::Field(_)) if matches!(map.value().kind, Kind::Any) => Some(map.value()),
         _ => None,
     }
 }
