@@ -31,7 +31,7 @@ pub(crate) fn find_service(namespace: &str, name: &str) -> ServiceWithSlices {
     let service = json!({"metadata": {"name": name, "namespace": namespace}, "spec": {"ports": [{"name": "udp", "port": 80, "protocol": "UDP"}, {"name": "http", "port": 80}]}});
     let slice = json!({"metadata": {"name": name}, "addressType": "IPv4", "ports": [{"name": "http", "port": 8080}, {"name": "x", "port": 1}],
         "endpoints": [{"addresses": ["10.0.0.1"]}, {"addresses": ["10.0.0.2"], "conditions": {"ready": false}}]});
-    (Some(from_json(service)), vec![from_json(slice)])
+    ServiceWithSlices { service: Some(from_json(service)), slices: vec![from_json(slice)] }
 }
 
 fn routes(ingresses: &[Arc<Ingress>]) -> Routes {
@@ -162,8 +162,8 @@ fn routes_with_external_name(ingress: Arc<Ingress>, target: &str) -> (Routes, St
     let spec = json!({"type": "ExternalName", "externalName": target});
     let out = from_json(json!({"metadata": {"name": "out", "namespace": "shop"}, "spec": spec}));
     let find = |namespace: &str, name: &str| match name {
-        "out" => (Some(Arc::clone(&out)), Vec::new()),
-        "gone" => (None, Vec::new()),
+        "out" => ServiceWithSlices { service: Some(Arc::clone(&out)), slices: Vec::new() },
+        "gone" => ServiceWithSlices::default(),
         _ => find_service(namespace, name),
     };
     let (routes, problems) = Routes::build(&[ingress], &find, &|_, _| None);

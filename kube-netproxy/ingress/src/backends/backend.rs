@@ -29,8 +29,8 @@ pub struct Backend {
     pub(crate) namespace: Arc<str>,
     /// Whether the Service exists and has the requested port.
     pub(crate) has_port: bool,
-    /// The server name, possibly empty, if the endpoints use TLS.
-    pub(crate) tls: Option<Arc<str>>,
+    /// The server name, if the endpoints use TLS.
+    pub(crate) tls: Option<TlsServerName>,
     /// The requirements on the endpoints' certificates. Without them any certificate is accepted.
     pub(crate) validation: Option<Arc<ServerValidation>>,
     /// Overrides the proxy's default connect timeout.
@@ -39,6 +39,23 @@ pub struct Backend {
     /// The host that provides the endpoints of an `ExternalName` Service.
     pub(crate) external: Option<Box<ExternalHost>>,
     next_index: AtomicUsize,
+}
+
+/// The name by which the proxy addresses an endpoint in a TLS handshake.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum TlsServerName {
+    /// The endpoint's IP address, for which no SNI is sent.
+    EndpointIp,
+    Host(Arc<str>),
+}
+
+impl TlsServerName {
+    pub(crate) fn host(&self) -> Option<&str> {
+        match self {
+            Self::EndpointIp => None,
+            Self::Host(host) => Some(host),
+        }
+    }
 }
 
 // The locks inside `Backend` only protect resolved addresses, which remain valid after a panic.

@@ -10,7 +10,7 @@ use kube::ResourceExt;
 use tokio::sync::{Mutex, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout};
 
-use super::backend::Backend;
+use super::backend::{Backend, TlsServerName};
 use super::destinations::BackendAddressAuthorizer;
 use super::lookups::ServiceLookups;
 use super::named::{CheckedBackend, NamedDestination, retain_allowed};
@@ -55,11 +55,11 @@ pub(crate) fn external_name_backend(
     };
     let destination = NamedDestination { namespace: service.namespace()?, host, port: port.try_into().ok()? };
 
-    if let Some((backend, refused)) = destination.fixed_backend(lookups) {
-        let (backend, looping) =
-            retain_allowed(backend, |address| lookups.destinations.check_not_proxy(address));
-        return Some((backend, refused.or(looping)));
+    if let Some(fixed) = destination.fixed_backend(lookups) {
+        let checked = retain_allowed(fixed.backend, |address| lookups.destinations.check_not_proxy(address));
+        return Some(CheckedBackend { backend: checked.backend, refused: fixed.refused.or(checked.refused) });
     }
+
     let mut backend = Backend::from_addresses(&destination.namespace, Vec::new());
     backend.external = Some(Box::new(ExternalHost {
         destination,
@@ -67,7 +67,7 @@ pub(crate) fn external_name_backend(
         resolved: Mutex::new(Resolution { backend: Arc::default(), expires: Instant::now() }),
         pending: Semaphore::new(MAX_PENDING_REQUESTS),
     }));
-    Some((backend, None))
+    Some(CheckedBackend { backend, refused: None })
 }
 
 impl ExternalHost {
@@ -92,14 +92,17 @@ impl ExternalHost {
 
     async fn lookup(&self, settings: &Backend) -> Option<Backend> {
         let found = self.destination.lookup(&self.destinations).await?;
-        let (mut backend, _) = retain_allowed(found, |address| self.destinations.check_not_proxy(address));
+        let mut backend = retain_allowed(found, |address| self.destinations.check_not_proxy(address)).backend;
+
         // The resolver puts the IP family first that this node can reach.
         let is_ipv4 = backend.endpoints.first().map(|first| first.is_ipv4());
         backend.endpoints.retain(|address| Some(address.is_ipv4()) == is_ipv4);
         backend.http2 = settings.http2;
         backend.connect_timeout = settings.connect_timeout;
         backend.retries = settings.retries;
-        backend.tls = settings.tls.as_ref().map(|_| self.destination.host.as_str().into());
+        if settings.tls.is_some() {
+            backend.tls = Some(TlsServerName::Host(self.destination.host.as_str().into()));
+        }
         Some(backend)
     }
 }

@@ -7,9 +7,15 @@ use k8s_openapi::api::networking::v1::{IngressServiceBackend, ServiceBackendPort
 use super::backend::Backend;
 use super::destinations::{BackendAddressAuthorizer, BackendAddressDenied};
 use super::lookups::ServiceLookups;
+use crate::resources::service::ServiceWithSlices;
 
-/// A backend without the endpoints that the namespace may not reach, and the reason for the last of those.
-pub(crate) type CheckedBackend = (Backend, Option<BackendAddressDenied>);
+/// A backend without the endpoints that the namespace may not reach.
+#[derive(Debug, Default)]
+pub(crate) struct CheckedBackend {
+    pub(crate) backend: Backend,
+    /// The reason for the last endpoint that was removed, if any was.
+    pub(crate) refused: Option<BackendAddressDenied>,
+}
 
 #[derive(Debug)]
 pub(crate) struct NamedDestination {
@@ -34,9 +40,9 @@ impl NamedDestination {
     /// Resolves `NAME.NAMESPACE`. Returns `None` if there is no such Service.
     pub(crate) fn service_backend(&self, name: &str, lookups: &ServiceLookups<'_>) -> Option<CheckedBackend> {
         let (name, namespace) = name.split_once('.')?;
-        let (service, slices) = match lookups.destinations.find(namespace, name) {
+        let ServiceWithSlices { service, slices } = match lookups.destinations.find(namespace, name) {
             // Routes that are built without caches have only the caller's lookup.
-            (None, _) => (lookups.find)(namespace, name),
+            ServiceWithSlices { service: None, .. } => (lookups.find)(namespace, name),
             found => found,
         };
         let port = Some(ServiceBackendPort { number: Some(self.port.into()), name: None });
@@ -53,7 +59,7 @@ impl NamedDestination {
     /// Resolves the host with the node's resolver.
     pub(crate) async fn lookup(&self, destinations: &BackendAddressAuthorizer) -> Option<Backend> {
         let addresses = destinations.resolver().lookup(&self.namespace, &self.host, self.port).await?;
-        let (backend, refused) = self.check_addresses(addresses, destinations);
+        let CheckedBackend { backend, refused } = self.check_addresses(addresses, destinations);
         if let Some(reason) = refused {
             tracing::debug!(namespace = self.namespace, host = self.host, %reason, "refused an address");
         }
@@ -83,5 +89,5 @@ pub(super) fn retain_allowed(
             false
         }
     });
-    (backend, refused)
+    CheckedBackend { backend, refused }
 }

@@ -131,7 +131,7 @@ impl GatewayListeners {
         writer: &ApiWriter,
     ) -> bool {
         let ports = self.published_ports(shared);
-        let (_, slices) = informers.caches.find(PUBLISHED_NAMESPACE, PUBLISHED_NAME);
+        let slices = informers.caches.find(PUBLISHED_NAMESPACE, PUBLISHED_NAME).slices;
         if slices.iter().any(|slice| json!(slice.ports) == ports && json!(slice.endpoints) == *endpoints) {
             return true;
         }

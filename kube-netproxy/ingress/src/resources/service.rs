@@ -7,8 +7,14 @@ use k8s_openapi::api::core::v1::{Service, ServicePort};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::{IngressServiceBackend, ServiceBackendPort};
 
-/// The result of looking up a Service: the Service, if it exists, and its EndpointSlices.
-pub(crate) type ServiceWithSlices = (Option<Arc<Service>>, Vec<Arc<EndpointSlice>>);
+/// The result of looking up a Service.
+#[derive(Debug, Default)]
+pub(crate) struct ServiceWithSlices {
+    /// The Service, if it exists.
+    pub(crate) service: Option<Arc<Service>>,
+    /// The EndpointSlices that name the Service. They may exist without it.
+    pub(crate) slices: Vec<Arc<EndpointSlice>>,
+}
 
 pub(crate) fn service_ports(service: &Service) -> &[ServicePort] {
     service.spec.as_ref().and_then(|spec| spec.ports.as_deref()).unwrap_or_default()

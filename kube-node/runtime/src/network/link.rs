@@ -13,14 +13,13 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 use kube_node_seam::{Error, Result};
-use netlink_packet_core::{NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE};
 use netlink_packet_route::RouteNetlinkMessage as Message;
 use netlink_packet_route::link::{InfoData, InfoKind, InfoVeth, LinkAttribute, LinkInfo, LinkMessage, State};
 use netlink_packet_route::route::{RouteAttribute, RouteFlags, RouteScope, RouteType};
 
 use super::family::IpFamily;
 use super::lease::LeasedAddress;
-use super::netlink::{NetlinkSubsystem, NetnsSocket};
+use super::netlink::{NetlinkRequest, NetlinkSubsystem, NetnsSocket};
 pub use lan::Lan;
 pub(super) use message::{address, destination, ip, route, set_link_up};
 use message::{link, neighbour};
@@ -30,9 +29,6 @@ pub(super) use restore::HostVeth;
 const HOST_MAC: [u8; 6] = [0xee; 6];
 /// The interface index of `lo` in every network namespace.
 pub(super) const LOOPBACK: u32 = 1;
-/// Netlink flags: `CREATE` fails if the object exists, while `REPLACE` overwrites it.
-const CREATE: u16 = NLM_F_CREATE | NLM_F_EXCL;
-const REPLACE: u16 = NLM_F_CREATE | NLM_F_REPLACE;
 const LINK_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Enough polls for two seconds, since the kernel may defer a link's state change by up to a second.
 const MAX_LINK_POLLS: u32 = 2000;
@@ -63,8 +59,9 @@ impl VethPair {
         Message::NewLink(host)
     }
 
-    fn pod_side_messages(&self, index: u32) -> Vec<(u16, Message)> {
-        let mut messages = vec![(0, set_link_up(LOOPBACK)), (0, set_link_up(index))];
+    fn pod_side_messages(&self, index: u32) -> Vec<NetlinkRequest> {
+        let mut messages =
+            vec![NetlinkRequest::new(set_link_up(LOOPBACK)), NetlinkRequest::new(set_link_up(index))];
         for LeasedAddress { address: own, gateway } in self.host.addresses.iter().copied() {
             let mut to_gateway = route(gateway.into(), RouteType::Unicast, RouteScope::Link);
             to_gateway.attributes.push(RouteAttribute::Oif(index));
@@ -73,10 +70,10 @@ impl VethPair {
             default.attributes.extend([RouteAttribute::Gateway(gateway.into()), RouteAttribute::Oif(index)]);
             default.header.flags = RouteFlags::OnLink;
             messages.extend([
-                (CREATE, Message::NewAddress(address(index, own))),
-                (REPLACE, neighbour(index, gateway, HOST_MAC)),
-                (CREATE, Message::NewRoute(to_gateway)),
-                (CREATE, Message::NewRoute(default)),
+                NetlinkRequest::create(Message::NewAddress(address(index, own))),
+                NetlinkRequest::replace(neighbour(index, gateway, HOST_MAC)),
+                NetlinkRequest::create(Message::NewRoute(to_gateway)),
+                NetlinkRequest::create(Message::NewRoute(default)),
             ]);
         }
         messages
@@ -86,7 +83,8 @@ impl VethPair {
 /// Brings up `lo` in a network namespace, which CNI plugins leave to the runtime.
 pub(crate) async fn loopback_up(netns: PathBuf) -> Result<()> {
     let task = move || {
-        NetnsSocket::open(Some(&netns), NetlinkSubsystem::Routing)?.execute(vec![(0, set_link_up(LOOPBACK))])
+        let routes = NetnsSocket::open(Some(&netns), NetlinkSubsystem::Routing)?;
+        routes.execute(vec![NetlinkRequest::new(set_link_up(LOOPBACK))])
     };
     let done = tokio::task::spawn_blocking(task).await.unwrap_or_else(|error| Err(error.into()));
     done.map_err(Error::io("bring up the pod's loopback interface"))
@@ -119,7 +117,8 @@ impl HostNetns {
     /// Removes the `unreachable` route for a pod CIDR.
     pub(super) fn remove_unreachable_route(&self, range: IpNet) -> Result<()> {
         let unreachable = Message::DelRoute(route(range, RouteType::Unreachable, RouteScope::Universe));
-        let removed = self.route_socket()?.execute_ignoring((0, unreachable), &[rustix::io::Errno::SRCH]);
+        let request = NetlinkRequest::new(unreachable);
+        let removed = self.route_socket()?.execute_ignoring(request, &[rustix::io::Errno::SRCH]);
         removed.map_err(Error::io("remove the pod CIDR's route"))
     }
 
@@ -151,8 +150,9 @@ impl HostNetns {
         };
         let mut link = LinkMessage::default();
         link.header.index = index;
+        let request = NetlinkRequest::new(Message::DelLink(link));
         // Ignore `ENODEV`: the pod's namespace may be deleted concurrently, which removes both ends of the pair.
-        routes.execute_ignoring((0, Message::DelLink(link)), &[rustix::io::Errno::NODEV]).map_err(failed)
+        routes.execute_ignoring(request, &[rustix::io::Errno::NODEV]).map_err(failed)
     }
 
     /// Creates a veth pair with the addresses and routes of both ends, and rolls back on failure.
@@ -160,7 +160,7 @@ impl HostNetns {
         let netns = File::open(&veth.netns).map_err(Error::io(format!("open {}", veth.netns.display())))?;
         let routes = self.route_socket()?;
         routes
-            .execute(vec![(CREATE, veth.create_message(&netns))])
+            .execute(vec![NetlinkRequest::create(veth.create_message(&netns))])
             .map_err(Error::io("create the veth pair"))?;
         let set_up = self.set_up_veth(&routes, veth);
         if set_up.is_err() {

@@ -9,7 +9,10 @@ use kube_netproxy_netlink::conntrack::{self, Flow};
 use kube_netproxy_netlink::message::{Ack, NetlinkBatch, ProtocolFamily};
 use kube_netproxy_netlink::socket;
 pub(super) use kube_netproxy_netlink::socket::NetlinkSubsystem;
-use netlink_packet_core::{NetlinkDeserializable, NetlinkMessage, NetlinkMessagePayload, NetlinkPayload};
+use netlink_packet_core::{
+    NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE, NetlinkDeserializable, NetlinkMessage, NetlinkMessagePayload,
+    NetlinkPayload,
+};
 use netlink_packet_route::RouteNetlinkMessage;
 use netlink_packet_route::link::LinkMessage;
 use rustix::io::Errno;
@@ -30,6 +33,35 @@ pub(super) fn run_in_netns<T: Send>(
         })?;
         thread.join().map_err(|_| io::Error::other("the thread in the network namespace panicked"))?
     })
+}
+
+/// A netlink message with the flags that say how the kernel treats an existing object.
+#[derive(Debug)]
+pub(super) struct NetlinkRequest<M = RouteNetlinkMessage> {
+    flags: u16,
+    message: M,
+}
+
+impl NetlinkRequest {
+    /// Changes or deletes an object, which needs no flags.
+    pub(super) fn new(message: RouteNetlinkMessage) -> Self {
+        Self { flags: 0, message }
+    }
+
+    /// Creates an object, and fails if it exists.
+    pub(super) fn create(message: RouteNetlinkMessage) -> Self {
+        Self { flags: NLM_F_CREATE | NLM_F_EXCL, message }
+    }
+
+    /// Creates an object without `NLM_F_EXCL`, so that a route may join others to the same destination.
+    pub(super) fn create_non_exclusive(message: RouteNetlinkMessage) -> Self {
+        Self { flags: NLM_F_CREATE, message }
+    }
+
+    /// Creates an object, or overwrites it if it exists.
+    pub(super) fn replace(message: RouteNetlinkMessage) -> Self {
+        Self { flags: NLM_F_CREATE | NLM_F_REPLACE, message }
+    }
 }
 
 /// A netlink socket, which stays bound to its network namespace whichever thread uses it.
@@ -92,11 +124,7 @@ impl NetnsSocket {
     }
 
     /// Sends one message, treating the `ignored` errnos as success.
-    pub(super) fn execute_ignoring<M: NetlinkMessagePayload>(
-        &self,
-        message: (u16, M),
-        ignored: &[Errno],
-    ) -> io::Result<()> {
+    pub(super) fn execute_ignoring(&self, message: NetlinkRequest, ignored: &[Errno]) -> io::Result<()> {
         match self.execute(vec![message]) {
             Err(error) if Errno::from_io_error(&error).is_some_and(|errno| ignored.contains(&errno)) => {
                 Ok(())
@@ -107,7 +135,7 @@ impl NetnsSocket {
 
     /// Sends the messages in one datagram, adding `REQUEST` and `ACK` to their flags, and returns the first
     /// error.
-    pub(super) fn execute<M: NetlinkMessagePayload>(&self, messages: Vec<(u16, M)>) -> io::Result<()> {
+    pub(super) fn execute(&self, messages: Vec<NetlinkRequest>) -> io::Result<()> {
         self.request(encode(messages)?, |_| {})
     }
 
@@ -118,7 +146,7 @@ impl NetnsSocket {
         request: M,
         mut on_reply: impl FnMut(M),
     ) -> io::Result<()> {
-        self.request(encode([(flags, request)])?, |message| {
+        self.request(encode([NetlinkRequest { flags, message: request }])?, |message| {
             let reply = NetlinkMessage::deserialize(message.bytes).map(NetlinkMessage::into_parts);
             if let Ok((_, NetlinkPayload::InnerMessage(reply))) = reply {
                 on_reply(reply);
@@ -128,10 +156,10 @@ impl NetnsSocket {
 }
 
 fn encode<M: NetlinkMessagePayload>(
-    messages: impl IntoIterator<Item = (u16, M)>,
+    messages: impl IntoIterator<Item = NetlinkRequest<M>>,
 ) -> io::Result<NetlinkBatch> {
     let mut batch = NetlinkBatch::non_atomic(Ack::Each);
-    for (flags, message) in messages {
+    for NetlinkRequest { flags, message } in messages {
         let mut payload = Vec::new();
         message.emit(&mut payload).map_err(io::Error::other)?;
         batch.raw_message(message.message_type(), flags, |out| out.raw(&payload));

@@ -7,10 +7,10 @@ use k8s_openapi::api::networking::v1::Ingress;
 use kube::ResourceExt;
 
 use crate::annotations::reader::NGINX_PREFIX;
-use crate::backends::backend::Backend;
+use crate::backends::backend::{Backend, TlsServerName};
 use crate::backends::destinations::BackendAddressAuthorizer;
 use crate::backends::lookups::ServiceLookups;
-use crate::backends::named::NamedDestination;
+use crate::backends::named::{CheckedBackend, NamedDestination};
 use crate::protocol::host::normalize_host;
 use crate::resources::events::WarningEvent;
 
@@ -35,7 +35,7 @@ impl ExternalAuthServer {
 
         let (server, tls) = parse_server(url, ingress.namespace().unwrap_or_default());
         let fixed = server.fixed_backend(lookups).or_else(|| server.service_backend(&server.host, lookups));
-        let Some((mut backend, refused)) = fixed else {
+        let Some(CheckedBackend { mut backend, refused }) = fixed else {
             return Self::Resolved { namespace: server.namespace, destinations };
         };
         let refusal = match refused {
@@ -64,10 +64,10 @@ impl ExternalAuthServer {
 }
 
 /// Returns the server of a URL, and its TLS server name if the URL uses HTTPS.
-fn parse_server(url: &Uri, namespace: String) -> (NamedDestination, Option<Arc<str>>) {
+fn parse_server(url: &Uri, namespace: String) -> (NamedDestination, Option<TlsServerName>) {
     let host = normalize_host(url.authority().map_or("", |authority| authority.as_str())).into_owned();
     let is_https = url.scheme_str() == Some("https");
-    let tls = if is_https { Some(host.as_str().into()) } else { None };
+    let tls = if is_https { Some(TlsServerName::Host(host.as_str().into())) } else { None };
     let port = url.port_u16().unwrap_or(if is_https { 443 } else { 80 });
     (NamedDestination { namespace, host, port }, tls)
 }

@@ -39,10 +39,10 @@ fn ingress(path: &str, annotations: &[(&str, &str)]) -> Arc<Ingress> {
 fn find_service(_: &str, _: &str) -> crate::resources::service::ServiceWithSlices {
     let service = json!({"spec": {"ports": [{"port": 80}]}});
     let slice = json!({"metadata": {}, "addressType": "IPv4", "ports": [{"port": 80}], "endpoints": [{"addresses": ["10.0.0.1"]}]});
-    (
-        serde_json::from_value(service).ok().map(Arc::new),
-        vec![Arc::new(serde_json::from_value(slice).unwrap())],
-    )
+    crate::resources::service::ServiceWithSlices {
+        service: serde_json::from_value(service).ok().map(Arc::new),
+        slices: vec![Arc::new(serde_json::from_value(slice).unwrap())],
+    }
 }
 
 /// Builds routes from an unrestricted Ingress for `/` and an annotated Ingress for `path`, and also returns
@@ -256,10 +256,10 @@ fn access_annotation_of_a_service_fails_closed_and_is_reported() {
         [("konghq.com/plugins", true), ("cloud.google.com/backend-config", true), ("konghq.com/path", false)]
     {
         let find = |namespace: &str, name: &str| {
-            let (mut service, slices) = find_service(namespace, name);
-            let metadata = &mut Arc::make_mut(service.as_mut().unwrap()).metadata;
+            let mut found = find_service(namespace, name);
+            let metadata = &mut Arc::make_mut(found.service.as_mut().unwrap()).metadata;
             metadata.annotations = Some([(key.to_owned(), "a".to_owned())].into());
-            (service, slices)
+            found
         };
         let (routes, problems) = Routes::build(&[ingress("/", &[])], &find, &|_, _| None);
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use http::StatusCode;
 
 use super::template::NginxTemplate;
-use crate::backends::backend::Backend;
+use crate::backends::backend::{Backend, TlsServerName};
 use crate::backends::retry::RetryPolicy;
 use crate::forwarding::upstream::BandwidthLimit;
 use affinity::CookieAffinity;
@@ -72,7 +72,7 @@ impl NginxOptions {
         backend.retries = self.retries;
         if let Some(BackendProtocol { is_http2, is_tls }) = self.protocol {
             backend.http2 = is_http2;
-            backend.tls = if is_tls { Some("".into()) } else { None };
+            backend.tls = if is_tls { Some(TlsServerName::EndpointIp) } else { None };
         }
     }
 }

@@ -65,7 +65,10 @@ impl Default for DestinationInformers {
 
 impl DestinationInformers {
     pub(crate) fn find(&self, namespace: &str, name: &str) -> ServiceWithSlices {
-        (self.services.get(&Key::new(namespace, name)), self.slices_of(namespace, name))
+        ServiceWithSlices {
+            service: self.services.get(&Key::new(namespace, name)),
+            slices: self.slices_of(namespace, name),
+        }
     }
 
     fn slices_of(&self, namespace: &str, name: &str) -> Vec<Arc<EndpointSlice>> {

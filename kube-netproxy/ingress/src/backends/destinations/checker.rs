@@ -126,8 +126,8 @@ impl BackendAddressAuthorizer {
 
     /// Looks up a Service, omitting the manually managed endpoints that its namespace may not reach.
     pub(crate) fn find(&self, namespace: &str, name: &str) -> ServiceWithSlices {
-        let (service, mut slices) = self.caches.find(namespace, name);
-        let Some(service) = service else { return (None, Vec::new()) };
+        let ServiceWithSlices { service, mut slices } = self.caches.find(namespace, name);
+        let Some(service) = service else { return ServiceWithSlices::default() };
 
         for slice in &mut slices {
             let is_generated = follows_selector(&service, slice);
@@ -143,7 +143,7 @@ impl BackendAddressAuthorizer {
                 (is_generated && self.is_plausible(namespace, ip)) || self.admit_endpoint(&service, ip, ports)
             });
         }
-        (Some(service), slices)
+        ServiceWithSlices { service: Some(service), slices }
     }
 
     /// Returns an Event for each Service of which [`find`](Self::find) has omitted endpoints.

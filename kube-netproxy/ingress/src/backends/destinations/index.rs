@@ -35,7 +35,7 @@ impl ServicesByIp {
         is_forged: impl Fn(&str, IpAddr) -> bool,
     ) -> Self {
         let mut index = Self::default();
-        for (service, slices) in services {
+        for ServiceWithSlices { service, slices } in services {
             let Some(service) = service else { continue };
             let namespace = service.namespace().unwrap_or_default();
             let (slices, mut manual_slices): (Vec<_>, Vec<_>) =

@@ -14,6 +14,7 @@ use super::{BackendAddressAuthorizer, BackendAddressDenied, DestinationInformers
 use crate::backends::backend::Backend;
 use crate::config::Config;
 use crate::protocol::listener_key::SharedListenerPorts;
+use crate::resources::service::ServiceWithSlices;
 
 const POD: &str = "10.244.7.5:8080";
 const NODE: &str = "198.51.100.7";
@@ -93,13 +94,13 @@ fn check_service(
 ) -> Result<(), BackendAddressDenied> {
     destinations.check_endpoint(
         from,
-        &destinations.find(namespace, name).0.unwrap(),
+        &destinations.find(namespace, name).service.unwrap(),
         endpoint.parse().unwrap(),
     )
 }
 
 fn own_endpoint_count(destinations: &BackendAddressAuthorizer) -> usize {
-    let (service, slices) = destinations.find("team", "own");
+    let ServiceWithSlices { service, slices } = destinations.find("team", "own");
     let port = Some(ServiceBackendPort { number: Some(80), name: None });
     let reference = IngressServiceBackend { name: "own".into(), port };
     Backend::from_service("team", &reference, service.as_ref().map(Arc::as_ref), &slices).endpoints.len()
@@ -200,7 +201,7 @@ fn manual_udp_endpoint_needs_policy_for_udp() {
         own["ports"][0]["protocol"] = json!("UDP");
         let policy =
             json!({"podSelector": {}, "ingress": [{"ports": [{"port": 8080, "protocol": protocol}]}]});
-        let (_, slices) = checker(Some(&[policy]), own).find("team", "own");
+        let slices = checker(Some(&[policy]), own).find("team", "own").slices;
         assert_eq!(super::index::endpoint_ips(&slices[0]).count(), endpoints, "{protocol}");
     }
 }

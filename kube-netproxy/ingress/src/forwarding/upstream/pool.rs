@@ -20,7 +20,7 @@ use super::limiter::{SocketLimiter, SocketPermit};
 use super::socket::connect_tcp;
 use super::upload::UploadProgress;
 use super::{BoxError, ResponseBody, UpstreamBody, UpstreamError, UpstreamSendResult, tls};
-use crate::backends::backend::Backend;
+use crate::backends::backend::{Backend, TlsServerName};
 use crate::backends::validation::ServerValidation;
 use crate::config::Config;
 
@@ -37,7 +37,7 @@ pub(super) struct ConnectionPoolKey {
     pub(super) endpoint: SocketAddr,
     pub(super) is_http2: bool,
     /// The TLS server name, or `None` for plaintext.
-    pub(super) server_name: Option<Arc<str>>,
+    pub(super) server_name: Option<TlsServerName>,
     pub(super) validation: Option<Arc<ServerValidation>>,
 }
 

@@ -1,14 +1,13 @@
 //! Connections to endpoints that carry a protocol unknown to the proxy.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 
 use super::pool::dial;
 use super::{BoxError, ConnectionPool, tls};
-use crate::backends::backend::Backend;
+use crate::backends::backend::{Backend, TlsServerName};
 
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
@@ -21,7 +20,7 @@ impl ConnectionPool {
     pub(crate) async fn open_stream(
         &self,
         backend: &Backend,
-        server_name: Option<&Arc<str>>,
+        server_name: Option<&TlsServerName>,
     ) -> Result<BoxStream, BoxError> {
         let mut failure = BoxError::from("the service has no endpoints");
         for endpoint in backend.endpoints_from(None) {
@@ -37,7 +36,7 @@ impl ConnectionPool {
         &self,
         endpoint: SocketAddr,
         backend: &Backend,
-        server_name: Option<&Arc<str>>,
+        server_name: Option<&TlsServerName>,
     ) -> Result<BoxStream, BoxError> {
         let stream = dial(endpoint, self.connect_timeout).await?;
         let Some(name) = server_name else { return Ok(Box::new(stream)) };

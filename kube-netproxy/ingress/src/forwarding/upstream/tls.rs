@@ -10,12 +10,13 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::BoxError;
+use crate::backends::backend::TlsServerName;
 use crate::backends::validation::ServerValidation;
 
-/// Performs the TLS handshake with an endpoint. An empty `name` sends no SNI.
+/// Performs the TLS handshake with an endpoint.
 pub(super) async fn connect(
     stream: TcpStream,
-    name: &str,
+    name: &TlsServerName,
     validation: Option<&Arc<ServerValidation>>,
     alpn: Option<&str>,
 ) -> Result<TlsStream<TcpStream>, BoxError> {
@@ -29,6 +30,9 @@ pub(super) async fn connect(
 
     // rustls sends no SNI for an IP address.
     let address = stream.peer_addr()?.ip();
-    let name = ServerName::try_from(name.to_owned()).unwrap_or_else(|_| address.into());
+    let name = match name.host() {
+        Some(host) => ServerName::try_from(host.to_owned()).unwrap_or_else(|_| address.into()),
+        None => address.into(),
+    };
     Ok(TlsConnector::from(Arc::new(config)).connect(name, stream).await?)
 }

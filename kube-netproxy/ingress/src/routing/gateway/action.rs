@@ -36,13 +36,21 @@ pub(super) struct RuleAction {
     pub(super) timeouts: RuleTimeouts,
     /// Whether the rule belongs to a GRPCRoute, so that failures use status codes that gRPC clients understand.
     pub(super) is_grpc: bool,
-    /// Whether this action fails all requests in place of an unsupported rule, which may have been meant to
-    /// restrict access.
-    pub(super) fails_closed: bool,
-    /// Whether this action answers 421, since the request arrived on a connection for another listener.
-    pub(super) is_misdirected: bool,
+    pub(super) kind: ActionKind,
     /// The state of [`next_sample`] for the choice of a backend.
     counter: AtomicU32,
+}
+
+/// Tells the action of a rule from those that refuse requests in its place.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum ActionKind {
+    /// Applies the rule's filters and backends.
+    #[default]
+    Serve,
+    /// Fails all requests in place of an unsupported rule, which may have been meant to restrict access.
+    FailClosed,
+    /// Answers 421, since the request arrived on a connection for another listener.
+    Misdirected,
 }
 
 /// Request and response header modifications.
@@ -116,7 +124,7 @@ impl RuleAction {
 
     /// Creates an action without backends, which fails all requests.
     pub(super) fn fail_closed() -> Self {
-        Self { fails_closed: true, ..Self::default() }
+        Self { kind: ActionKind::FailClosed, ..Self::default() }
     }
 
     /// Creates an action that fails all requests, with the status code for the kind of `route`.
@@ -125,7 +133,7 @@ impl RuleAction {
     }
 
     pub(super) fn misdirected() -> Self {
-        Self { is_misdirected: true, ..Self::default() }
+        Self { kind: ActionKind::Misdirected, ..Self::default() }
     }
 
     /// Picks the backend for the next request by weight. Returns `None` if the total weight is zero.

@@ -17,7 +17,7 @@ use crate::annotations::classify::find_service_access_annotation;
 use crate::backends::backend::Backend;
 use crate::resources::gateway_api::{BackendRef, GatewayObjectReference};
 use crate::resources::grants::{ReferenceSource, is_reference_permitted};
-use crate::resources::service::find_port_for;
+use crate::resources::service::{ServiceWithSlices, find_port_for};
 
 /// Resolves the references of one route, and records the outcomes.
 pub(super) struct BackendResolver<'a> {
@@ -69,7 +69,7 @@ impl<'a> BackendResolver<'a> {
 
     fn find_backend(&self, reference: &BackendRef) -> Result<(Key, Backend), Condition> {
         let key = self.permitted_service(&reference.object)?;
-        let (service, slices) = (self.input.find)(&key.namespace, &key.name);
+        let ServiceWithSlices { service, slices } = (self.input.find)(&key.namespace, &key.name);
         let Some(service) = service else {
             return Err(Condition::unresolved("BackendNotFound", format!("Service {key} not found")));
         };

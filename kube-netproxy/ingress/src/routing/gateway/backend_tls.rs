@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::input::GatewayReconcileInput;
 use super::status::{Condition, ControllerEntries, StatusUpdate};
-use crate::backends::backend::Backend;
+use crate::backends::backend::{Backend, TlsServerName};
 use crate::backends::validation::{CaBundle, ServerValidation, TrustedCas};
 use crate::resources::gateway_api::{
     BackendTlsPolicy, BackendTlsPolicySpec, GROUP, GatewayApiSpec, GatewayObjectReference, GatewaySpec,
@@ -69,7 +69,7 @@ impl<'a> BackendTlsPolicies<'a> {
         let Some(index) = winner else { return };
 
         let policy = &self.policies[index];
-        backend.tls = Some(policy.object.spec.validation.hostname.as_str().into());
+        backend.tls = Some(TlsServerName::Host(policy.object.spec.validation.hostname.as_str().into()));
         backend.validation = Some(policy.validation.clone());
     }
 
@@ -216,7 +216,7 @@ fn targets(policy: &BackendTlsPolicy) -> impl Iterator<Item = Target<'_>> {
 
 /// Whether a Service exists, but has no port of this name.
 fn lacks_port(key: &Key, port_name: &str, input: &GatewayReconcileInput<'_>) -> bool {
-    let (Some(service), _) = (input.find)(&key.namespace, &key.name) else { return false };
+    let Some(service) = (input.find)(&key.namespace, &key.name).service else { return false };
     !service_ports(&service).iter().any(|port| port.name.as_deref() == Some(port_name))
 }
 

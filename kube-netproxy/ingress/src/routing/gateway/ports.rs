@@ -192,7 +192,7 @@ mod tests {
     fn published_service(namespace: &str, port: u16) -> GatewayService {
         let metadata = json!({"namespace": namespace, "name": "g"});
         let gateway = json!({"metadata": metadata, "spec": {"gatewayClassName": "ours", "listeners": []}});
-        let mut service = GatewayService::new(&from_value(gateway).unwrap(), &|_, _| (None, Vec::new()));
+        let mut service = GatewayService::new(&from_value(gateway).unwrap(), &|_, _| Default::default());
 
         let listener = ListenerKey { gateway: None, port, protocol: SocketProtocol::Tcp };
         let ports = json!([{"name": listener.port_name(), "port": port}]);

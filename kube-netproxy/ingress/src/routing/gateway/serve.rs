@@ -9,7 +9,7 @@ use hyper::body::Incoming;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::action::{MirrorBackend, RuleTimeouts, WeightedBackend};
+use super::action::{ActionKind, MirrorBackend, RuleTimeouts, WeightedBackend};
 use super::filter::{PathRewrite, RequestOrigin, with_path};
 use super::rule::RouteRule;
 use crate::backends::backend::Backend;
@@ -46,7 +46,7 @@ impl GatewayForwarder {
         rule: &RouteRule,
         request: Request<Incoming>,
     ) -> (ProxyResponse, Option<Arc<Backend>>) {
-        if rule.action.is_misdirected {
+        if rule.action.kind == ActionKind::Misdirected {
             let response =
                 text_response(StatusCode::MISDIRECTED_REQUEST, "this connection is for another host");
             return (response, None);

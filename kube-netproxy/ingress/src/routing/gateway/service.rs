@@ -54,7 +54,7 @@ impl GatewayService {
         find: &dyn Fn(&str, &str) -> ServiceWithSlices,
     ) -> Self {
         let key = service_key(&gateway.metadata);
-        let (stored_service, slices) = find(&key.namespace, &key.name);
+        let ServiceWithSlices { service: stored_service, slices } = find(&key.namespace, &key.name);
         let stored_slice = slices.into_iter().find(|slice| slice.metadata.name.as_ref() == Some(&key.name));
 
         Self {

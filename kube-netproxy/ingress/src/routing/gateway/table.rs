@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use super::action::ActionKind;
 use super::rule::{RequestAttributes, RouteRule, RulePrecedence};
 use super::stream_table::{StreamListener, StreamRoute};
 use crate::protocol::host::matching_host_keys;
@@ -176,7 +177,7 @@ impl RulesByListenerHostname {
     fn find_closed(&self, request: &RequestAttributes<'_>) -> Option<Arc<RouteRule>> {
         for path in &path_interpretations(request.path) {
             if let Some(rule) = self.find(&RequestAttributes { path, ..*request })
-                && rule.action.fails_closed
+                && rule.action.kind == ActionKind::FailClosed
             {
                 return Some(rule);
             }

@@ -70,7 +70,10 @@ fn find_service(namespace: &str, name: &str) -> ServiceWithSlices {
     // The Service `loop` has the same endpoint as those of the Gateways.
     let ip = if name == "loop" || name.starts_with("gateway-") { "192.0.2.1" } else { "10.0.0.1" };
     let slice = json!({"metadata": {"name": name}, "addressType": "IPv4", "ports": ports(8080), "endpoints": [{"addresses": [ip]}]});
-    ((name != "missing").then(|| Arc::new(from_json(&service))), vec![Arc::new(from_json(&slice))])
+    ServiceWithSlices {
+        service: (name != "missing").then(|| Arc::new(from_json(&service))),
+        slices: vec![Arc::new(from_json(&slice))],
+    }
 }
 
 /// The Gateway API objects of a test, as JSON.

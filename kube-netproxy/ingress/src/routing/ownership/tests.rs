@@ -78,7 +78,8 @@ fn with_invalid_allowlist(ingress: Value) -> Value {
 }
 
 fn find_service(_: &str, _: &str) -> ServiceWithSlices {
-    (Some(from_json(&json!({"spec": {"ports": [{"port": 80}]}}))), Vec::new())
+    let service = json!({"spec": {"ports": [{"port": 80}]}});
+    ServiceWithSlices { service: Some(from_json(&service)), slices: Vec::new() }
 }
 
 struct HostOwnershipFixture {

@@ -7,8 +7,9 @@ use crate::annotations::classify::find_service_access_annotation;
 use crate::backends::backend::Backend;
 use crate::backends::external_name::external_name_backend;
 use crate::backends::lookups::ServiceLookups;
+use crate::backends::named::CheckedBackend;
 use crate::resources::events::WarningEvent;
-use crate::resources::service::{is_tcp, service_ports};
+use crate::resources::service::{ServiceWithSlices, is_tcp, service_ports};
 
 /// Resolves Services of one namespace to backends, and records the problems.
 pub(super) struct ServiceResolver<'r> {
@@ -20,7 +21,7 @@ pub(super) struct ServiceResolver<'r> {
 impl ServiceResolver<'_> {
     /// Resolves a Service's first TCP port, for the `default-backend` annotation, which names no port.
     pub(super) fn resolve_first_port(&mut self, name: &str) -> Backend {
-        let (service, _) = (self.lookups.find)(self.namespace, name);
+        let service = (self.lookups.find)(self.namespace, name).service;
         let ports = service.as_deref().map_or_default(service_ports);
         let port = ports
             .iter()
@@ -32,7 +33,7 @@ impl ServiceResolver<'_> {
 
     /// Resolves a port of a Service. If that cannot be served, the backend has no endpoints.
     pub(super) fn resolve(&mut self, reference: &IngressServiceBackend) -> Backend {
-        let (service, slices) = (self.lookups.find)(self.namespace, &reference.name);
+        let ServiceWithSlices { service, slices } = (self.lookups.find)(self.namespace, &reference.name);
         let mut backend = Backend::from_service(self.namespace, reference, service.as_deref(), &slices);
 
         if let Some(service) = &service {
@@ -72,10 +73,11 @@ impl ServiceResolver<'_> {
         reference: &IngressServiceBackend,
         name: &str,
     ) -> Option<Backend> {
-        let (mut backend, refusal) = external_name_backend(service, reference, self.lookups)?;
+        let CheckedBackend { mut backend, refused } =
+            external_name_backend(service, reference, self.lookups)?;
         name.clone_into(&mut backend.name);
 
-        let cause = match refusal {
+        let cause = match refused {
             Some(refusal) => Some(refusal.to_string()),
             None => self.policy_denial(&backend),
         };

@@ -28,7 +28,7 @@ fn check(ingresses: &[&Value], expected: &str) {
     let ingresses =
         Vec::from_iter(ingresses.iter().map(|it| Arc::new(serde_json::from_value((*it).clone()).unwrap())));
     let find = |namespace: &str, name: &str| match name {
-        "gone" => (None, Vec::new()),
+        "gone" => ServiceWithSlices::default(),
         _ => find_service(namespace, name),
     };
     let (routes, problems) = Routes::build(&ingresses, &find, &|_, _| None);

@@ -73,7 +73,7 @@ impl<'i> SizeEstimator<'i> {
 
     fn service_bytes(&mut self, namespace: &'i str, name: &'i str) -> usize {
         *self.services.entry((namespace, name)).or_insert_with(|| {
-            let (service, slices) = (self.find)(namespace, name);
+            let ServiceWithSlices { service, slices } = (self.find)(namespace, name);
             let ports = service.as_deref().map_or(0, |service| service_ports(service).len());
             let endpoints: usize = slices.iter().map(|slice| slice.endpoints.items().len()).sum();
             ITEM_BYTES * (endpoints + ports)

@@ -5,14 +5,14 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
 use kube_node_seam::{Error, Result};
-use netlink_packet_core::{NLM_F_CREATE, NLM_F_DUMP};
+use netlink_packet_core::NLM_F_DUMP;
 use netlink_packet_route::RouteNetlinkMessage as Message;
 use netlink_packet_route::route::{RouteAttribute, RouteMessage, RouteProtocol, RouteScope, RouteType};
 use rustix::io::Errno;
 
 use super::HostNetwork;
 use crate::network::link::{LOOPBACK, address, destination, route};
-use crate::network::netlink::{NetlinkSubsystem, NetnsSocket};
+use crate::network::netlink::{NetlinkRequest, NetlinkSubsystem, NetnsSocket};
 
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 8);
 
@@ -45,9 +45,9 @@ impl LoopbackFallbacks {
             NetnsSocket::open(None, NetlinkSubsystem::Routing).map_err(Error::io("open a routing socket"))?;
         let own = address(LOOPBACK, Self::ADDRESS);
         let change = if self.address {
-            (NLM_F_CREATE, Message::NewAddress(own))
+            NetlinkRequest::create_non_exclusive(Message::NewAddress(own))
         } else {
-            (0, Message::DelAddress(own))
+            NetlinkRequest::new(Message::DelAddress(own))
         };
         let done = socket.execute_ignoring(change, &[Errno::EXIST, Errno::ADDRNOTAVAIL]);
         done.map_err(Error::io(format!("change the address {ADDRESS} of lo")))?;
@@ -82,13 +82,14 @@ fn sync_routes(socket: &NetnsSocket, desired: BTreeMap<IpNet, Vec<RouteAttribute
     })?;
 
     for stale in present.iter().filter(|range| !desired.contains_key(range)) {
-        socket.execute_ignoring((0, Message::DelRoute(fallback_route(*stale))), &[Errno::SRCH])?;
+        let request = NetlinkRequest::new(Message::DelRoute(fallback_route(*stale)));
+        socket.execute_ignoring(request, &[Errno::SRCH])?;
     }
     for (to, next_hop) in desired.into_iter().filter(|(to, _)| !present.contains(to)) {
         let mut missing = fallback_route(to);
         missing.attributes.extend(next_hop);
-        socket
-            .execute_ignoring((NLM_F_CREATE, Message::NewRoute(missing)), &[Errno::EXIST, Errno::NETDOWN])?;
+        let request = NetlinkRequest::create_non_exclusive(Message::NewRoute(missing));
+        socket.execute_ignoring(request, &[Errno::EXIST, Errno::NETDOWN])?;
     }
     Ok(())
 }

@@ -16,10 +16,10 @@ use netlink_packet_route::link::{InfoData, InfoKind, InfoVeth, LinkAttribute, Li
 use netlink_packet_route::route::{RouteAttribute, RouteScope, RouteType};
 
 use super::message::{address, link, route, set_link_up};
-use super::{CREATE, HostNetns, require_interface, wait_until_operational};
+use super::{HostNetns, require_interface, wait_until_operational};
 use crate::network::family::IpFamily;
 use crate::network::filter::{self, protocol_number};
-use crate::network::netlink::{NetlinkSubsystem, NetnsSocket, run_in_netns};
+use crate::network::netlink::{NetlinkRequest, NetlinkSubsystem, NetnsSocket, run_in_netns};
 use crate::network::nft::{self, NetfilterHook};
 
 const BRIDGE: &str = "lan0";
@@ -42,7 +42,7 @@ impl Lan {
 
         let mut bridge = link(0, BRIDGE, MTU, mac(gateway.addr()));
         bridge.attributes.push(LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::Bridge)]));
-        routes.execute(vec![(CREATE, Message::NewLink(bridge))])?;
+        routes.execute(vec![NetlinkRequest::create(Message::NewLink(bridge))])?;
         routes.execute(lan.bring_up(require_interface(&routes, BRIDGE)?, gateway.addr()))?;
 
         Self::run_in(&lan.namespace(), || {
@@ -78,16 +78,16 @@ impl Lan {
         // The inverted IP gives the bridge's port a MAC address that differs from the node's.
         let mut port = link(0, &port_name(ip), MTU, mac(!ip));
         port.attributes.extend([LinkAttribute::Controller(bridge), LinkAttribute::LinkInfo(veth)]);
-        gateway.execute(vec![(CREATE, Message::NewLink(port))])?;
+        gateway.execute(vec![NetlinkRequest::create(Message::NewLink(port))])?;
 
         let port = require_interface(&gateway, &port_name(ip))?;
         let interface = require_interface(&node, NODE_INTERFACE)?;
-        gateway.execute(vec![(0, set_link_up(port))])?;
+        gateway.execute(vec![NetlinkRequest::new(set_link_up(port))])?;
         node.execute(self.bring_up(interface, ip))?;
 
         let mut default = route(IpFamily::V4.default_route(), RouteType::Unicast, RouteScope::Universe);
         default.attributes.push(RouteAttribute::Gateway(self.gateway.addr().into()));
-        node.execute(vec![(CREATE, Message::NewRoute(default))])?;
+        node.execute(vec![NetlinkRequest::create(Message::NewRoute(default))])?;
 
         wait_until_operational(&gateway, port)?;
         wait_until_operational(&gateway, bridge)
@@ -129,10 +129,13 @@ impl Lan {
         HostNetns { netns: Some(self.namespace()) }
     }
 
-    fn bring_up(&self, interface: u32, ip: Ipv4Addr) -> Vec<(u16, Message)> {
+    fn bring_up(&self, interface: u32, ip: Ipv4Addr) -> Vec<NetlinkRequest> {
         let mut address = address(interface, ip.into());
         address.header.prefix_len = self.gateway.prefix_len();
-        vec![(0, set_link_up(interface)), (CREATE, Message::NewAddress(address))]
+        vec![
+            NetlinkRequest::new(set_link_up(interface)),
+            NetlinkRequest::create(Message::NewAddress(address)),
+        ]
     }
 }
 

@@ -9,11 +9,11 @@ use netlink_packet_route::RouteNetlinkMessage as Message;
 use netlink_packet_route::route::{RouteAttribute, RouteHeader, RouteMessage, RouteScope, RouteType};
 use rustix::io::Errno;
 
-use super::{CREATE, HostNetns, REPLACE, address, destination, neighbour, route, set_link_up};
+use super::{HostNetns, address, destination, neighbour, route, set_link_up};
 use crate::network::family::{IpFamily, fold_to_mac_suffix};
 use crate::network::host::{HostNetwork, Network};
 use crate::network::lease::LeasedAddress;
-use crate::network::netlink::NetnsSocket;
+use crate::network::netlink::{NetlinkRequest, NetnsSocket};
 
 /// The host side of a pod's veth pair.
 #[derive(Clone, Debug)]
@@ -37,17 +37,17 @@ impl HostVeth {
         self.addresses.iter().any(|leased| family.matches(leased.address))
     }
 
-    pub(super) fn messages(&self, index: u32) -> Vec<(u16, Message)> {
-        let mut messages = vec![(0, set_link_up(index))];
+    pub(super) fn messages(&self, index: u32) -> Vec<NetlinkRequest> {
+        let mut messages = vec![NetlinkRequest::new(set_link_up(index))];
         for LeasedAddress { address: pod, gateway } in self.addresses.iter().copied() {
             let mut route = route(pod.into(), RouteType::Unicast, RouteScope::Link);
             route.attributes.extend([RouteAttribute::Oif(index), RouteAttribute::PrefSource(gateway.into())]);
             messages.extend([
-                (CREATE, Message::NewAddress(address(index, gateway))),
+                NetlinkRequest::create(Message::NewAddress(address(index, gateway))),
                 // Never replace an existing route to a pod IP: an IP that is routed to another pod stays with
                 // that pod, whatever the IP lease files say.
-                (CREATE, Message::NewRoute(route)),
-                (REPLACE, neighbour(index, pod, self.pod_mac())),
+                NetlinkRequest::create(Message::NewRoute(route)),
+                NetlinkRequest::replace(neighbour(index, pod, self.pod_mac())),
             ]);
         }
         messages
@@ -106,7 +106,7 @@ impl HostNetns {
                 let unreachable =
                     Message::NewRoute(route(range, RouteType::Unreachable, RouteScope::Universe));
                 socket
-                    .execute_ignoring((CREATE, unreachable), &[Errno::EXIST])
+                    .execute_ignoring(NetlinkRequest::create(unreachable), &[Errno::EXIST])
                     .map_err(Error::io("add the pod CIDR's route"))?;
             }
         }

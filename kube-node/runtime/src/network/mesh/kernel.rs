@@ -7,7 +7,7 @@ use std::path::Path;
 
 use ipnet::IpNet;
 use kube_node_seam::{Error, Result};
-use netlink_packet_core::{NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL};
+use netlink_packet_core::NLM_F_DUMP;
 use netlink_packet_route::AddressFamily::Bridge;
 use netlink_packet_route::RouteNetlinkMessage as Message;
 use netlink_packet_route::address::AddressMessage;
@@ -19,7 +19,7 @@ use super::entry::{ForwardingEntry, ForwardingEntryChange, TunnelDevice};
 use super::message;
 use super::plan::NodeIpReachability;
 use crate::network::family::IpFamily;
-use crate::network::netlink::{NetlinkSubsystem, NetnsSocket};
+use crate::network::netlink::{NetlinkRequest, NetlinkSubsystem, NetnsSocket};
 
 /// The result of looking up the tunnel interface by name.
 #[derive(Debug)]
@@ -136,8 +136,7 @@ impl RtnetlinkClient {
 
     /// Creates the tunnel interface and returns its index, rolling back on failure.
     fn create_tunnel(&self, name: &str, tunnel: &TunnelDevice) -> Result<u32> {
-        let created =
-            self.socket.execute(vec![(NLM_F_CREATE | NLM_F_EXCL, message::new_tunnel(name, tunnel))]);
+        let created = self.socket.execute(vec![NetlinkRequest::create(message::new_tunnel(name, tunnel))]);
         created.map_err(|error| match (error.kind(), tunnel) {
             (io::ErrorKind::AlreadyExists, TunnelDevice::Vxlan(tunnel)) => Error::Conflict(format!(
                 "another interface already uses VNI {} on UDP port {}",
@@ -161,7 +160,7 @@ impl RtnetlinkClient {
     }
 
     fn delete_link(&self, index: u32) -> Result<()> {
-        let removed = self.socket.execute(vec![(0, Message::DelLink(message::link(index)))]);
+        let removed = self.socket.execute(vec![NetlinkRequest::new(Message::DelLink(message::link(index)))]);
         removed.map_err(Error::io(format!("remove interface {index}")))
     }
 

@@ -4,7 +4,6 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
 use kube_netproxy_netlink::attribute::parse_address;
-use netlink_packet_core::{NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE};
 use netlink_packet_route::AddressFamily::{self, Bridge, Inet, Inet6};
 use netlink_packet_route::RouteNetlinkMessage as Message;
 use netlink_packet_route::address::{AddressAttribute, AddressMessage};
@@ -23,6 +22,7 @@ use super::entry::{
 };
 use super::plan::NodeIpReachability;
 use crate::network::link::{self, LOOPBACK};
+use crate::network::netlink::NetlinkRequest;
 
 /// The route protocol that identifies mesh routes, a number that no routing daemon uses.
 const MESH_PROTOCOL: RouteProtocol = RouteProtocol::Other(crate::network::MESH_ROUTES);
@@ -32,24 +32,31 @@ const LOCAL_TABLE: u8 = 255;
 
 const UNSPECIFIED_IP: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
-/// Returns the netlink flags and message that add, replace or remove a route, neighbour entry or FDB entry.
+/// Returns the request that adds, replaces or removes a route, neighbour entry or FDB entry.
 /// `tunnel` is the tunnel interface's index.
-pub(super) fn for_change(step: ForwardingEntryChange, tunnel: u32) -> (u16, Message) {
-    let (entry, flags) = match step {
-        ForwardingEntryChange::Remove(entry) => (entry, None),
+pub(super) fn for_change(step: ForwardingEntryChange, tunnel: u32) -> NetlinkRequest {
+    let message = change_message(step, tunnel);
+    match step {
+        ForwardingEntryChange::Remove(_) => NetlinkRequest::new(message),
         // Never overwrite a route that the mesh did not create.
-        ForwardingEntryChange::Add(entry) if entry.pod_cidr().is_some() => {
-            (entry, Some(NLM_F_CREATE | NLM_F_EXCL))
-        }
+        ForwardingEntryChange::Add(entry) if entry.pod_cidr().is_some() => NetlinkRequest::create(message),
         // A CNI plugin's bridge has a broadcast route for the same address, which this one precedes.
-        ForwardingEntryChange::Add(entry @ ForwardingEntry::LocalRoute { .. }) => (entry, Some(NLM_F_CREATE)),
-        ForwardingEntryChange::Add(entry) | ForwardingEntryChange::Replace(entry) => {
-            (entry, Some(NLM_F_CREATE | NLM_F_REPLACE))
+        ForwardingEntryChange::Add(ForwardingEntry::LocalRoute { .. }) => {
+            NetlinkRequest::create_non_exclusive(message)
         }
+        ForwardingEntryChange::Add(_) | ForwardingEntryChange::Replace(_) => NetlinkRequest::replace(message),
+    }
+}
+
+fn change_message(step: ForwardingEntryChange, tunnel: u32) -> Message {
+    let (entry, is_removal) = match step {
+        ForwardingEntryChange::Add(entry) | ForwardingEntryChange::Replace(entry) => (entry, false),
+        ForwardingEntryChange::Remove(entry) => (entry, true),
     };
-    let for_neighbour = if flags.is_some() { Message::NewNeighbour } else { Message::DelNeighbour };
-    let for_route = if flags.is_some() { Message::NewRoute } else { Message::DelRoute };
-    let message = match entry {
+    let for_neighbour = if is_removal { Message::DelNeighbour } else { Message::NewNeighbour };
+    let for_route = if is_removal { Message::DelRoute } else { Message::NewRoute };
+
+    match entry {
         ForwardingEntry::Neighbour { end, mac } => for_neighbour(neighbour(end.into(), tunnel, mac, end)),
         ForwardingEntry::Fdb { mac, to } => for_neighbour(neighbour(Bridge, tunnel, mac, to)),
         ForwardingEntry::TunnelRoute { to } => {
@@ -59,8 +66,7 @@ pub(super) fn for_change(step: ForwardingEntryChange, tunnel: u32) -> (u16, Mess
         ForwardingEntry::Route { to, via, link, source } => {
             for_route(gateway_route(to, via, interface_index(link, tunnel), source))
         }
-    };
-    (flags.unwrap_or_default(), message)
+    }
 }
 
 fn interface_index(link: RouteDevice, tunnel: u32) -> u32 {
@@ -245,10 +251,10 @@ fn vxlan_attributes(tunnel: &VxlanDevice) -> Vec<LinkAttribute> {
 }
 
 /// Builds the messages that assign an interface's address and bring it up.
-pub(super) fn address_and_link_up(index: u32, address: IpAddr) -> Vec<(u16, Message)> {
+pub(super) fn address_and_link_up(index: u32, address: IpAddr) -> Vec<NetlinkRequest> {
     vec![
-        (NLM_F_CREATE | NLM_F_EXCL, Message::NewAddress(link::address(index, address))),
-        (0, link::set_link_up(index)),
+        NetlinkRequest::create(Message::NewAddress(link::address(index, address))),
+        NetlinkRequest::new(link::set_link_up(index)),
     ]
 }
 

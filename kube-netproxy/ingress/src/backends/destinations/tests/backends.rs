@@ -35,8 +35,8 @@ fn is_external_name_served(caches: DestinationInformers, host: &str) -> bool {
     let service: Service = from_json(json!({"metadata": metadata("team", "out"), "spec": spec}));
     let reference = from_json(json!({"name": "out", "port": {"number": 80}}));
     let destinations = Arc::new(authorizer(caches));
-    let lookups = ServiceLookups { find: &|_, _| (None, Vec::new()), destinations: &destinations };
-    !external_name_backend(&service, &reference, &lookups).unwrap().0.endpoints.is_empty()
+    let lookups = ServiceLookups { find: &|_, _| ServiceWithSlices::default(), destinations: &destinations };
+    !external_name_backend(&service, &reference, &lookups).unwrap().backend.endpoints.is_empty()
 }
 
 #[test]
@@ -153,7 +153,7 @@ fn forged_slice_of_service_with_selector_is_refused_and_genuine_one_is_not() {
 
         let backends = authorizer(caches);
         let count = |namespace, name| {
-            crate::backends::destinations::endpoint_ips(&backends.find(namespace, name).1[0]).count()
+            crate::backends::destinations::endpoint_ips(&backends.find(namespace, name).slices[0]).count()
         };
         assert_eq!([count("team", "forged"), count("team", "own"), count("bank", "web")], [0, 0, 1]);
         assert_eq!(backends.check_address("bank", POD.parse().unwrap()), Ok(()));
@@ -172,7 +172,7 @@ fn caches_with_forged_slice(address: &str, deleted_at: Option<&str>) -> Destinat
 }
 
 fn served_forged_endpoints(caches: DestinationInformers) -> usize {
-    let (_, slices) = authorizer(caches).find("team", "forged");
+    let slices = authorizer(caches).find("team", "forged").slices;
     crate::backends::destinations::endpoint_ips(&slices[0]).count()
 }
 

@@ -40,7 +40,7 @@ fn backend_tls(fixture: &GatewayFixture) -> Option<(String, bool)> {
     let key = ListenerKey { gateway: None, port: 80, protocol: SocketProtocol::Http };
     let backend = fixture.plan().tables.find(&key, "shop", &request).unwrap().backend().unwrap().clone();
     Some((
-        backend.tls.as_deref()?.to_owned(),
+        backend.tls.as_ref()?.host().unwrap().to_owned(),
         backend.validation.as_ref()?.trusted != TrustedCas::Bundles(Vec::new()),
     ))
 }

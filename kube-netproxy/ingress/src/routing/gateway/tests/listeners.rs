@@ -7,6 +7,7 @@ use super::{
     GatewayFixture, Key, ListenerKey, Method, RequestAttributes, SocketProtocol, backend_refs, from_json,
     gateway, http_listener, route, routed_service,
 };
+use crate::routing::gateway::action::ActionKind;
 
 #[test]
 fn gateway_with_parameters_ref_is_not_accepted() {
@@ -93,7 +94,7 @@ fn request_for_another_listener_than_server_name_is_misdirected() {
                 "shop",
                 &request,
             );
-            rule.map_or(404, |rule| if rule.action.is_misdirected { 421 } else { 200 })
+            rule.map_or(404, |rule| if rule.action.kind == ActionKind::Misdirected { 421 } else { 200 })
         });
         assert_eq!(statuses, shared_and_dedicated, "{server_name:?} {host}{path}");
     }
