@@ -2,6 +2,7 @@
 //!
 //! The messages become part of the denial that the client sees, so each includes its cause.
 
+use kube_api_kinds::apply::OverlayError;
 use kube_api_schema::error::Error;
 use kube_api_schema::patch::PatchError;
 use kube_api_values::selector::SelectorError;
@@ -42,8 +43,8 @@ pub(super) enum MutationError {
     JsonPatch(PatchError),
     #[error("unsupported return type from ApplyConfiguration expression")]
     ApplyConfigurationNotObject,
-    #[error("error applying patch: {reason}")]
-    ApplyConfiguration { reason: String },
+    #[error("error applying patch: {0}")]
+    ApplyConfiguration(OverlayError),
     /// Converting, pruning or defaulting the object failed.
     #[error(transparent)]
     Api(#[from] Error),

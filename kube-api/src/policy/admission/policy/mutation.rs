@@ -80,8 +80,9 @@ impl CompiledMutation {
             PatchType::ApplyConfiguration if !patch.is_object() => {
                 Err(MutationError::ApplyConfigurationNotObject)
             }
-            PatchType::ApplyConfiguration => overlay(object, patch, schema)
-                .map_err(|error| MutationError::ApplyConfiguration { reason: error.to_string() }),
+            PatchType::ApplyConfiguration => {
+                overlay(object, patch, schema).map_err(MutationError::ApplyConfiguration)
+            }
         }
     }
 }

@@ -10,6 +10,10 @@ use super::file::{
 };
 use super::{ConfigurationError, OidcUsers};
 
+/// The signing algorithms that a provider can be configured to accept.
+const ALGORITHMS: [&str; 9] =
+    ["ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "RS256", "RS384", "RS512"];
+
 /// An OIDC provider, as configured by upstream's `--oidc-*` flags.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
@@ -33,9 +37,6 @@ pub struct ClassicProvider {
     /// Claims that a token must have, with their required values. Default: none.
     pub required_claims: BTreeMap<String, String>,
 }
-
-const ALGORITHMS: [&str; 9] =
-    ["ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "RS256", "RS384", "RS512"];
 
 impl ClassicProvider {
     /// Creates a provider from its issuer URL and client ID, with default settings.

@@ -65,9 +65,10 @@ impl NoEscalation {
         // An aggregation rule can select any role, so only a user with every permission may use one.
         if is_aggregated(role) || old.is_some_and(is_aggregated) {
             let everything = RuleList::everything().rules;
-            let detail = "must have cluster-admin privileges to use the aggregationRule";
-            self.confirm_no_escalation(review, &everything)
-                .map_err(|_| Error::forbidden(review.target(), detail))?;
+            if self.confirm_no_escalation(review, &everything).is_err() {
+                let detail = "must have cluster-admin privileges to use the aggregationRule";
+                return Err(Error::forbidden(review.target(), detail));
+            }
         }
         Ok(())
     }
