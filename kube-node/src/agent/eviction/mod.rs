@@ -54,7 +54,7 @@ use crate::{
     seam::{PodRef, Runtime},
     state::{
         events::{KubeletEventRecorder, Level},
-        metrics::{KubeletMetric, KubeletMetrics},
+        metrics::{CounterMetric, KubeletMetrics},
         pod_table::PodTable,
         termination_stages::PodTerminationTracker,
     },
@@ -142,7 +142,7 @@ impl EvictionManager {
         }
 
         for signal in Signal::ALL {
-            self.metrics.declare(KubeletMetric::Evictions, signal.name());
+            self.metrics.declare(CounterMetric::Evictions, Some(signal.name()));
         }
 
         // Boxing keeps the loops' state out of every simulated node.
@@ -325,7 +325,7 @@ impl EvictionManager {
             is_disruption: true,
         };
 
-        self.metrics.observe(KubeletMetric::Evictions, starved.threshold.signal.name(), Duration::ZERO);
+        self.metrics.increment(CounterMetric::Evictions, Some(starved.threshold.signal.name()));
         self.request_eviction(state, pod_ref(&candidate.pod), termination).await;
     }
 

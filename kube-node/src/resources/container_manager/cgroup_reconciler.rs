@@ -17,7 +17,7 @@ use crate::{
         plan::{self, BEST_EFFORT, BURSTABLE, ControlPlaneCgroup, KUBEPODS},
     },
     seam::{CgroupDriver, Resources, Runtime},
-    state::{events::Level, metrics::KubeletMetric, pod_table::PodTable},
+    state::{events::Level, metrics::DurationMetric, pod_table::PodTable},
 };
 
 /// The minimum interval between CPU weight updates, because pods arrive in bursts.
@@ -140,7 +140,7 @@ impl CgroupReconciler<'_> {
     async fn ensure(&self, group: &str, resources: &Resources) -> Result<()> {
         let started = Instant::now();
         let ensured = self.tree.ensure(group, resources).await;
-        self.manager.metrics.observe(KubeletMetric::CgroupManager, "update", started.elapsed());
+        self.manager.metrics.observe(DurationMetric::CgroupManager, Some("update"), started.elapsed());
         ensured
     }
 

@@ -1,5 +1,6 @@
 //! The kubelet's own metrics for `/metrics` and `/metrics/probes`, with upstream's names.
 
+mod families;
 mod probes;
 mod resource_managers;
 mod selinux;
@@ -9,124 +10,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kube_shared_telemetry::prometheus::{DEFAULT_BUCKETS, Histogram, MetricType, TextEncoder};
+use kube_shared_telemetry::prometheus::{Histogram, MetricType, TextEncoder};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+pub(crate) use families::{CounterMetric, DurationMetric};
+use families::{FAMILIES, Metric, MetricFamily};
 pub(crate) use probes::ProbeLabels;
 pub(crate) use resource_managers::{Alignment, CpuPools, ResourceCounter};
 pub(crate) use selinux::{SeLinuxMetric, SeLinuxProblem, SeLinuxVolume};
 pub(crate) use volumes::VolumeMetrics;
 
-/// A kubelet metric. Each has at most one label.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum KubeletMetric {
-    CgroupManager,
-    Evictions,
-    PodStart,
-    PodWorker,
-    Relist,
-    RelistInterval,
-    Operations,
-    OperationErrors,
-    OperationDuration,
-    UserNamespaced,
-    UserNamespacedErrors,
-}
-
-/// Bucket bounds in seconds for operations that may take minutes.
-const SLOW_BUCKETS: &[f64] = &[0.005, 0.025, 0.1, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0, 900.0];
-const OPERATION_LABEL: &str = "operation_type";
-
-/// Describes how a [`KubeletMetric`] is exposed.
-struct MetricDesc {
-    metric: KubeletMetric,
-    name: &'static str,
-    label: Option<&'static str>,
-    help: &'static str,
-    /// The bucket bounds of a histogram. A counter has none.
-    buckets: &'static [f64],
-}
-
-const METRIC_DESCS: [MetricDesc; 11] = [
-    MetricDesc {
-        metric: KubeletMetric::CgroupManager,
-        name: "kubelet_cgroup_manager_duration_seconds",
-        label: Some(OPERATION_LABEL),
-        help: "Time of cgroup operations",
-        buckets: DEFAULT_BUCKETS,
-    },
-    MetricDesc {
-        metric: KubeletMetric::Evictions,
-        name: "kubelet_evictions",
-        label: Some("eviction_signal"),
-        help: "Pods evicted",
-        buckets: &[],
-    },
-    MetricDesc {
-        metric: KubeletMetric::PodStart,
-        name: "kubelet_pod_start_duration_seconds",
-        label: None,
-        help: "Time from first seeing a pod until it runs",
-        buckets: SLOW_BUCKETS,
-    },
-    MetricDesc {
-        metric: KubeletMetric::PodWorker,
-        name: "kubelet_pod_worker_duration_seconds",
-        label: Some(OPERATION_LABEL),
-        help: "Time of one sync of a pod",
-        buckets: DEFAULT_BUCKETS,
-    },
-    MetricDesc {
-        metric: KubeletMetric::Relist,
-        name: "kubelet_pleg_relist_duration_seconds",
-        label: None,
-        help: "Time of relisting the runtime",
-        buckets: DEFAULT_BUCKETS,
-    },
-    MetricDesc {
-        metric: KubeletMetric::RelistInterval,
-        name: "kubelet_pleg_relist_interval_seconds",
-        label: None,
-        help: "Time between two relists",
-        buckets: SLOW_BUCKETS,
-    },
-    MetricDesc {
-        metric: KubeletMetric::Operations,
-        name: "kubelet_runtime_operations_total",
-        label: Some(OPERATION_LABEL),
-        help: "Runtime operations",
-        buckets: &[],
-    },
-    MetricDesc {
-        metric: KubeletMetric::OperationErrors,
-        name: "kubelet_runtime_operations_errors_total",
-        label: Some(OPERATION_LABEL),
-        help: "Runtime operations that failed",
-        buckets: &[],
-    },
-    MetricDesc {
-        metric: KubeletMetric::OperationDuration,
-        name: "kubelet_runtime_operations_duration_seconds",
-        label: Some(OPERATION_LABEL),
-        help: "Time of runtime operations",
-        buckets: SLOW_BUCKETS,
-    },
-    MetricDesc {
-        metric: KubeletMetric::UserNamespaced,
-        name: "kubelet_started_user_namespaced_pods_total",
-        label: None,
-        help: "Pods with a user namespace that were started",
-        buckets: &[],
-    },
-    MetricDesc {
-        metric: KubeletMetric::UserNamespacedErrors,
-        name: "kubelet_started_user_namespaced_pods_errors_total",
-        label: None,
-        help: "Errors in starting them",
-        buckets: &[],
-    },
-];
+/// The value of a metric's label, or `None` for a metric without a label.
+type LabelValue = Option<&'static str>;
 
 /// The labels by which container exits are counted.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -138,8 +34,8 @@ struct TerminationLabels {
 
 #[derive(Debug, Default)]
 struct MetricsState {
-    /// The series by metric and label value. A counter is stored as a histogram without buckets.
-    series: BTreeMap<(KubeletMetric, &'static str), Histogram>,
+    counters: BTreeMap<(CounterMetric, LabelValue), u64>,
+    histograms: BTreeMap<(DurationMetric, LabelValue), Histogram>,
     probes: probes::ProbeMetrics,
     resource_managers: resource_managers::ResourceManagerMetrics,
     terminations: BTreeMap<TerminationLabels, u64>,
@@ -154,23 +50,34 @@ pub(crate) struct KubeletMetrics {
 }
 
 impl MetricsState {
-    /// Returns a series, which is created on first use.
-    fn series(&mut self, metric: KubeletMetric, label: &'static str) -> &Histogram {
-        self.series.entry((metric, label)).or_insert_with(|| {
-            let desc = METRIC_DESCS.iter().find(|desc| desc.metric == metric);
-            Histogram::new(desc.map_or_default(|desc| desc.buckets))
-        })
+    /// Returns a counter, which is created on first use.
+    fn counter(&mut self, metric: CounterMetric, label: LabelValue) -> &mut u64 {
+        self.counters.entry((metric, label)).or_default()
     }
 
-    fn render_family(&self, text: &mut TextEncoder, desc: &MetricDesc) {
-        let kind = if desc.buckets.is_empty() { MetricType::Counter } else { MetricType::Histogram };
-        text.family(desc.name, kind, &format!("[ALPHA] {}", desc.help));
+    /// Returns a histogram, which is created on first use.
+    fn histogram(&mut self, metric: DurationMetric, label: LabelValue) -> &Histogram {
+        self.histograms.entry((metric, label)).or_insert_with(|| Histogram::new(metric.buckets()))
+    }
 
-        for ((_, value), series) in self.series.iter().filter(|((metric, _), _)| *metric == desc.metric) {
-            let label = desc.label.map(|name| (name, *value));
-            match kind {
-                MetricType::Histogram => text.histogram(label.as_slice(), series),
-                _ => text.sample(label.as_slice(), series.count()),
+    fn render_family(&self, text: &mut TextEncoder, family: &MetricFamily) {
+        let help = format!("[ALPHA] {}", family.help);
+        match family.metric {
+            Metric::Counter(wanted) => {
+                text.family(family.name, MetricType::Counter, &help);
+                for (&(metric, value), count) in &self.counters {
+                    if metric == wanted {
+                        text.sample(family.label.zip(value).as_slice(), count);
+                    }
+                }
+            }
+            Metric::Duration(wanted) => {
+                text.family(family.name, MetricType::Histogram, &help);
+                for (&(metric, value), histogram) in &self.histograms {
+                    if metric == wanted {
+                        text.histogram(family.label.zip(value).as_slice(), histogram);
+                    }
+                }
             }
         }
     }
@@ -181,14 +88,18 @@ impl KubeletMetrics {
         self.volumes.clone()
     }
 
-    /// Records one observation of this duration. `label` is empty for a metric without a label.
-    pub(crate) fn observe(&self, metric: KubeletMetric, label: &'static str, duration: Duration) {
-        self.state.lock().series(metric, label).observe_duration(duration);
+    /// Records one observation of this duration.
+    pub(crate) fn observe(&self, metric: DurationMetric, label: LabelValue, duration: Duration) {
+        self.state.lock().histogram(metric, label).observe_duration(duration);
     }
 
-    /// Initializes a series to 0, so that its first observation shows up as an increase.
-    pub(crate) fn declare(&self, metric: KubeletMetric, label: &'static str) {
-        self.state.lock().series(metric, label);
+    pub(crate) fn increment(&self, metric: CounterMetric, label: LabelValue) {
+        *self.state.lock().counter(metric, label) += 1;
+    }
+
+    /// Initializes a counter to 0, so that its first increment shows up as an increase.
+    pub(crate) fn declare(&self, metric: CounterMetric, label: LabelValue) {
+        self.state.lock().counter(metric, label);
     }
 
     /// Runs a runtime operation, and records its count, duration and errors.
@@ -202,12 +113,12 @@ impl KubeletMetrics {
         let duration = started_at.elapsed();
 
         let mut state = self.state.lock();
-        state.series(KubeletMetric::Operations, name).observe_duration(duration);
-        state.series(KubeletMetric::OperationDuration, name).observe_duration(duration);
+        *state.counter(CounterMetric::Operations, Some(name)) += 1;
+        state.histogram(DurationMetric::Operation, Some(name)).observe_duration(duration);
         // The error series is created on success too, so that the first error shows up as an increase.
-        let errors = state.series(KubeletMetric::OperationErrors, name);
+        let errors = state.counter(CounterMetric::OperationErrors, Some(name));
         if result.is_err() {
-            errors.observe_duration(duration);
+            *errors += 1;
         }
         result
     }
@@ -215,10 +126,10 @@ impl KubeletMetrics {
     /// Records a relist that started at `started_at`, and drops the probe metrics of pods that no longer exist.
     pub(crate) fn record_relist(&self, started_at: Instant, exists: impl Fn(&str) -> bool) {
         let mut state = self.state.lock();
-        state.series(KubeletMetric::Relist, "").observe_duration(started_at.elapsed());
+        state.histogram(DurationMetric::Relist, None).observe_duration(started_at.elapsed());
 
         let previous = state.last_relist.replace(started_at);
-        let intervals = state.series(KubeletMetric::RelistInterval, "");
+        let intervals = state.histogram(DurationMetric::RelistInterval, None);
         if let Some(previous) = previous {
             intervals.observe_duration(started_at - previous);
         }
@@ -250,8 +161,8 @@ impl KubeletMetrics {
     /// Renders these metrics for `/metrics`.
     pub(crate) fn render(&self, text: &mut TextEncoder) {
         let state = self.state.lock();
-        for desc in &METRIC_DESCS {
-            state.render_family(text, desc);
+        for family in FAMILIES {
+            state.render_family(text, family);
         }
 
         text.family("kubelet_terminated_containers_total", MetricType::Counter, "[ALPHA] Container exits");

@@ -24,7 +24,7 @@ use crate::{
         worker_state::PodOperationKey,
     },
     seam::ContainerId,
-    state::metrics::KubeletMetric,
+    state::metrics::CounterMetric,
     storage::volumes::{MountError, MountedVolumes},
 };
 
@@ -101,7 +101,7 @@ pub(super) async fn perform(snapshot: PodSnapshot, action: PodAction) -> PodOper
         PodAction::Start { name, attempt } => {
             let result = start::start(&snapshot, &name, attempt).await;
             if result.is_err() && attempt == 0 {
-                sandbox::count_user_namespaced(&snapshot, KubeletMetric::UserNamespacedErrors);
+                sandbox::count_user_namespaced(&snapshot, CounterMetric::UserNamespacedErrors);
             }
             PodOperationResult::Started(name, result)
         }

@@ -14,7 +14,7 @@ use crate::{
         spec::{full_name, host_network, pod_ref},
     },
     seam::SandboxId,
-    state::{events::Level, metrics::KubeletMetric},
+    state::{events::Level, metrics::CounterMetric},
     worker::PodWorkerContext,
 };
 
@@ -33,11 +33,11 @@ pub(super) async fn run_sandbox(snapshot: &PodSnapshot, attempt: u32) -> Result<
         let message = "Pod sandbox changed, it will be killed and re-created.".to_owned();
         snapshot.context.events.pod(&snapshot.pod, None, Level::Normal, "SandboxChanged", message);
     }
-    count_user_namespaced(snapshot, KubeletMetric::UserNamespaced);
+    count_user_namespaced(snapshot, CounterMetric::UserNamespaced);
     warn_missing_cluster_dns(snapshot);
 
     if let Err(error) = create_sandbox(snapshot, attempt).await {
-        count_user_namespaced(snapshot, KubeletMetric::UserNamespacedErrors);
+        count_user_namespaced(snapshot, CounterMetric::UserNamespacedErrors);
         warn_sandbox_failed(snapshot, &error).await;
         return Err(error);
     }
@@ -55,9 +55,9 @@ pub(super) async fn remove_sandbox(snapshot: &PodSnapshot, id: &SandboxId) -> Re
 }
 
 /// Increments a counter if the pod has its own user namespace.
-pub(super) fn count_user_namespaced(snapshot: &PodSnapshot, metric: KubeletMetric) {
+pub(super) fn count_user_namespaced(snapshot: &PodSnapshot, metric: CounterMetric) {
     if has_user_namespace(&snapshot.pod) {
-        snapshot.context.metrics.observe(metric, "", Duration::ZERO);
+        snapshot.context.metrics.increment(metric, None);
     }
 }
 

@@ -33,7 +33,7 @@ use crate::{
         termination::{PodRejection, PodTermination, TerminationReason},
         worker_state::{PodWorkerState, ResizeState},
     },
-    state::{metrics::KubeletMetric, termination_stages::PodTerminationStage},
+    state::{metrics::DurationMetric, termination_stages::PodTerminationStage},
 };
 
 /// How long to wait for the watch to deliver a status patch's result. The patch response is decoded only if
@@ -223,12 +223,12 @@ impl PodWorker {
     fn record_sync_metrics(&self, start: Instant, first_seen: &mut Option<Instant>) {
         let metrics = &self.context.metrics;
         let operation = if first_seen.is_some() { "create" } else { "sync" };
-        metrics.observe(KubeletMetric::PodWorker, operation, start.elapsed());
+        metrics.observe(DurationMetric::PodWorker, Some(operation), start.elapsed());
 
         if let Some(seen) = *first_seen
             && self.have_all_containers_started()
         {
-            metrics.observe(KubeletMetric::PodStart, "", seen.elapsed());
+            metrics.observe(DurationMetric::PodStart, None, seen.elapsed());
             *first_seen = None;
         }
     }
