@@ -284,7 +284,17 @@ impl<K: Cached> Informer<K> {
     }
 }
 
-/// Returns the revision that an informer's watch has reached, and the time that its handlers took per batch of changes.
-pub fn informer_metrics<K>(informer: &Informer<K>) -> (u64, &Histogram) {
-    (informer.cache.state.read().revision, &informer.cache.handler_latency)
+/// The measurements of one informer.
+#[derive(Debug)]
+pub struct InformerStats<'a> {
+    /// The revision that the informer's watch has reached.
+    pub revision: u64,
+    /// The time that its handlers took per batch of changes.
+    pub handler_latency: &'a Histogram,
+}
+
+/// Returns an informer's current measurements.
+pub fn informer_metrics<K>(informer: &Informer<K>) -> InformerStats<'_> {
+    let revision = informer.cache.state.read().revision;
+    InformerStats { revision, handler_latency: &informer.cache.handler_latency }
 }

@@ -97,7 +97,7 @@ mod wire;
 pub use decode::{ReadError, decode, decode_metadata};
 pub use event::{Event, Versioned};
 pub use field::Field;
-pub use informer::{Cached, Change, IndexFn, Informer, informer_metrics, revision_of};
+pub use informer::{Cached, Change, IndexFn, Informer, InformerStats, informer_metrics, revision_of};
 pub use key::Key;
 pub use kube_shared_base::Clock;
 pub use kube_shared_base::{Pacer, next_poll};

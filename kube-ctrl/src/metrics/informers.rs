@@ -2,7 +2,7 @@
 
 use super::{encode_value, gauge_encoder};
 use kube::api::ApiResource;
-use kube_shared_telemetry::prometheus::Histogram;
+use kube_ctrl_informer::InformerStats;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use std::fmt;
@@ -10,7 +10,7 @@ use std::fmt;
 /// An informer of any kind.
 pub(crate) trait InformerMetricsSource: Send + Sync {
     /// Returns the revision that the informer has reached, and the latency of its handlers.
-    fn read(&self) -> (u64, &Histogram);
+    fn read(&self) -> InformerStats<'_>;
 }
 
 #[derive(Default)]
@@ -27,7 +27,7 @@ impl InformerMetrics {
         let help = "The resource version that an informer's cache has reached";
         let mut family = gauge_encoder(encoder, "informer_store_resource_version", help)?;
         for (kind, informer) in &self.0 {
-            let (revision, _) = informer.read();
+            let revision = informer.read().revision;
             encode_value(&mut family, labels(kind), revision as f64)?;
         }
 
@@ -35,7 +35,7 @@ impl InformerMetrics {
         let help = "Time that an informer's event handlers take";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
         for (kind, informer) in &self.0 {
-            let (_, latency) = informer.read();
+            let latency = informer.read().handler_latency;
             if latency.count() > 0 {
                 latency.encode(family.encode_family(&labels(kind))?)?;
             }

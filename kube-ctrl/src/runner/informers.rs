@@ -10,8 +10,7 @@ use crate::runner::discovery_cache::DiscoveryCache;
 use futures::future::{BoxFuture, FutureExt};
 use kube::api::{ApiResource, DynamicObject, PartialObjectMeta};
 use kube::{Client, Resource};
-use kube_ctrl_informer::{ReadError, ServerVersionCache, Source, informer_metrics};
-use kube_shared_telemetry::prometheus::Histogram;
+use kube_ctrl_informer::{InformerStats, ReadError, ServerVersionCache, Source, informer_metrics};
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::any::{Any, TypeId};
@@ -78,7 +77,7 @@ trait DynInformer: Send + Sync {
     fn settled(&self) -> BoxFuture<'_, ()>;
     fn synced(&self) -> BoxFuture<'_, ()>;
     fn remove_handlers(&self);
-    fn metrics(&self) -> (u64, &Histogram);
+    fn metrics(&self) -> InformerStats<'_>;
     fn cached_json(&self, target: &Target) -> Option<Value>;
     fn as_metadata_cache(&self) -> Arc<dyn MetadataCache>;
 }
@@ -125,7 +124,7 @@ impl<K: TypedResource> DynInformer for Informer<K> {
         Informer::remove_handlers(self);
     }
 
-    fn metrics(&self) -> (u64, &Histogram) {
+    fn metrics(&self) -> InformerStats<'_> {
         informer_metrics(self)
     }
 
@@ -151,7 +150,7 @@ impl<K: TypedResource> DynInformer for Informer<K> {
 }
 
 impl InformerMetricsSource for Arc<dyn DynInformer> {
-    fn read(&self) -> (u64, &Histogram) {
+    fn read(&self) -> InformerStats<'_> {
         self.metrics()
     }
 }

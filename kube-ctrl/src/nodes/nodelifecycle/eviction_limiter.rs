@@ -11,6 +11,17 @@ use k8s_openapi::api::core::v1::Node;
 use std::collections::HashMap;
 use std::time::Duration;
 
+/// The name of the index of nodes by health, and by zone and health. Nodes excluded from disruption checks
+/// are not indexed.
+pub(super) const BY_HEALTH: &str = "health";
+
+// The cluster-wide keys of the `BY_HEALTH` index.
+const READY: &str = "ready";
+const FAILING: &str = "failing";
+
+/// A zone with fewer failing nodes keeps the normal eviction rate, whatever share of the zone they are.
+const MIN_FAILING_NODES_IN_UNHEALTHY_ZONE: usize = 3;
+
 /// Whether the pods of a node may be evicted now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EvictionDecision {
@@ -36,17 +47,6 @@ fn counts_for_zone_health(node: &Node) -> bool {
         .as_ref()
         .is_none_or(|labels| !labels.contains_key("node.kubernetes.io/exclude-disruption"))
 }
-
-/// The name of the index of nodes by health, and by zone and health. Nodes excluded from disruption checks
-/// are not indexed.
-pub(super) const BY_HEALTH: &str = "health";
-
-// The cluster-wide keys of the `BY_HEALTH` index.
-const READY: &str = "ready";
-const FAILING: &str = "failing";
-
-/// A zone with fewer failing nodes keeps the normal eviction rate, whatever share of the zone they are.
-const MIN_FAILING_NODES_IN_UNHEALTHY_ZONE: usize = 3;
 
 pub(super) fn health_index_keys(node: &Node) -> Vec<String> {
     let health = if nodes::is_ready(node) { READY } else { FAILING };
