@@ -18,6 +18,27 @@ use super::{
     is_new, is_true, job_policies, job_status, names, number, pod, text, validate_workload_selector,
 };
 
+/// The generated labels of a Job's pods, each with the Job metadata field that provides its value.
+const GENERATED_LABELS: [(&str, &str); 4] = [
+    ("controller-uid", "uid"),
+    ("job-name", "name"),
+    ("batch.kubernetes.io/controller-uid", "uid"),
+    ("batch.kubernetes.io/job-name", "name"),
+];
+
+static JOB_SPEC: LazyLock<CompiledFieldRules> = LazyLock::new(|| {
+    CompiledFieldRules::new(&[
+        ("parallelism|completions|activeDeadlineSeconds|backoffLimit|ttlSecondsAfterFinished", NotNegative),
+        ("backoffLimitPerIndex|maxFailedIndexes", NotNegative),
+        ("managedBy", With(validate_domain_prefixed_path)),
+        ("managedBy", MaxBytes(63)),
+        ("completionMode", OneOfIfSet(&["NonIndexed", "Indexed"])),
+        ("", With(indexed_job::validate_indexed_fields)),
+        ("", With(job_policies::validate_policies)),
+        ("", With(validate_replacement_policy)),
+    ])
+});
+
 pub(super) const JOB: &[FieldRule] = &[
     ("", When(|job| !is_true(&job["spec"], "manualSelector"), &[("", With(validate_generated_selector))])),
     ("spec", With(validate_job_spec)),
@@ -149,19 +170,6 @@ fn strip_scheduling_directives(template: &mut Value) {
     }
 }
 
-static JOB_SPEC: LazyLock<CompiledFieldRules> = LazyLock::new(|| {
-    CompiledFieldRules::new(&[
-        ("parallelism|completions|activeDeadlineSeconds|backoffLimit|ttlSecondsAfterFinished", NotNegative),
-        ("backoffLimitPerIndex|maxFailedIndexes", NotNegative),
-        ("managedBy", With(validate_domain_prefixed_path)),
-        ("managedBy", MaxBytes(63)),
-        ("completionMode", OneOfIfSet(&["NonIndexed", "Indexed"])),
-        ("", With(indexed_job::validate_indexed_fields)),
-        ("", With(job_policies::validate_policies)),
-        ("", With(validate_replacement_policy)),
-    ])
-});
-
 /// Validates a Job's selector. A new Job may lack one until the server generates it, unless `manualSelector`
 /// is set.
 fn validate_selector(errors: &mut ErrorList, job: &Value, _: &FieldPath<'_>) {
@@ -199,14 +207,6 @@ fn validate_generated_selector(errors: &mut ErrorList, job: &Value, path: &Field
     }
 }
 
-/// The generated labels of a Job's pods, each with the Job metadata field that provides its value.
-const GENERATED_LABELS: [(&str, &str); 4] = [
-    ("controller-uid", "uid"),
-    ("job-name", "name"),
-    ("batch.kubernetes.io/controller-uid", "uid"),
-    ("batch.kubernetes.io/job-name", "name"),
-];
-
 /// Validates that an indexed Job's pod hostnames, `<name>-<index>`, are valid DNS labels.
 fn validate_pod_hostnames(errors: &mut ErrorList, object: &Value, _: &FieldPath<'_>) {
     let spec = &object["spec"];
@@ -219,6 +219,7 @@ fn validate_pod_hostnames(errors: &mut ErrorList, object: &Value, _: &FieldPath<
     // The last index gives the longest hostname.
     let host = format!("{name}-{}", completions - 1);
     if !names::dns1123_label(&host).is_empty() {
+        // The message is upstream's, including its grammar.
         let detail = format!("will not able to create pod with invalid DNS label: {host}");
         errors.add(FieldError::invalid("metadata.name", name, detail));
     }

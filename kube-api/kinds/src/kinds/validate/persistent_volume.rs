@@ -12,6 +12,19 @@ use super::{
     parse_quantity, pvc, text, volume_source,
 };
 
+/// The fields of a PV spec that are not part of its volume source.
+const NON_SOURCE_FIELDS: [&str; 9] = [
+    "accessModes",
+    "capacity",
+    "claimRef",
+    "mountOptions",
+    "nodeAffinity",
+    "persistentVolumeReclaimPolicy",
+    "storageClassName",
+    "volumeAttributesClassName",
+    "volumeMode",
+];
+
 pub(super) const PERSISTENT_VOLUME: &[FieldRule] = &[
     ("spec!.accessModes", Required("")),
     ("spec.accessModes", With(pvc::validate_access_modes)),
@@ -117,19 +130,6 @@ fn validate_source(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
 fn is_root_directory(path: &str) -> bool {
     path.starts_with('/') && path.split('/').all(|part| matches!(part, "" | "."))
 }
-
-/// The fields of a PV spec that are not part of its volume source.
-const NON_SOURCE_FIELDS: [&str; 9] = [
-    "accessModes",
-    "capacity",
-    "claimRef",
-    "mountOptions",
-    "nodeAffinity",
-    "persistentVolumeReclaimPolicy",
-    "storageClassName",
-    "volumeAttributesClassName",
-    "volumeMode",
-];
 
 /// Validates that an update does not change a PV's volume source.
 fn validate_source_unchanged(new: &Value, old: &Value) -> Vec<FieldError> {

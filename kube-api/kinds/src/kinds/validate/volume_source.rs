@@ -22,6 +22,7 @@ const SOURCES: &[(&str, &[FieldRule])] = &[
     ("emptyDir", &[("sizeLimit", When(is_negative, &[("", INVALID_SIZE_LIMIT)]))]),
     ("hostPath", &[("path", RequiredFormat(formats::no_backsteps)), ("type", OneOfIfSet(HOST_PATH_TYPES))]),
     ("gitRepo", &[("repository", REQUIRED), ("directory", Format(formats::descending_path))]),
+    // Upstream reports this source without its `gce` prefix.
     ("gcePersistentDisk", &[("", ReportAs("persistentDisk", &Include(&[("pdName", REQUIRED), PARTITION])))]),
     ("awsElasticBlockStore", &[("volumeID", REQUIRED), PARTITION]),
     ("secret", &[("secretName", REQUIRED), MODE, ("items[]", With(volume::validate_key_to_path))]),
@@ -55,25 +56,6 @@ const SOURCES: &[(&str, &[FieldRule])] = &[
     ("image", &[("pullPolicy", OneOfIfSet(&["Always", "IfNotPresent", "Never"]))]),
 ];
 
-/// Returns the additional rules for a source in a pod.
-fn pod_rules(source: &str) -> &'static [FieldRule] {
-    match source {
-        "cinder" | "storageos" => &[("secretRef.name", REQUIRED)],
-        "csi" => &[("nodePublishSecretRef.name", SECRET_NAME)],
-        _ => &[],
-    }
-}
-
-/// Returns the additional rules for a source in a `PersistentVolume`.
-fn persistent_volume_rules(source: &str) -> &'static [FieldRule] {
-    match source {
-        "iscsi" => &[("secretRef.name", REQUIRED)],
-        "cinder" | "storageos" => &[("secretRef.name|namespace", REQUIRED)],
-        "csi" => PERSISTENT_CSI,
-        _ => &[],
-    }
-}
-
 const MODE: FieldRule = ("defaultMode", With(volume::validate_file_mode));
 const INVALID_SIZE_LIMIT: FieldConstraint = Forbidden("SizeLimit field must be a valid resource quantity");
 const PARTITION: FieldRule = ("partition", InRange(1, 255));
@@ -91,6 +73,7 @@ const ISCSI: &[FieldRule] = &[
     ("iqn", RequiredFormat(validate_iscsi_name)),
     ("lun", InRange(0, 255)),
     ("", When(uses_chap, &[("secretRef", When(Value::is_null, &[("", REQUIRED)]))])),
+    // Upstream reports this field in lower case.
     ("initiatorName", ReportAs("initiatorname", &StrictFormat(validate_iscsi_name))),
 ];
 const FLOCKER: &[FieldRule] = &[
@@ -129,6 +112,25 @@ const EPHEMERAL: &[FieldRule] =
 
 const HOST_PATH_TYPES: &[&str] =
     &["", "BlockDevice", "CharDevice", "Directory", "DirectoryOrCreate", "File", "FileOrCreate", "Socket"];
+
+/// Returns the additional rules for a source in a pod.
+fn pod_rules(source: &str) -> &'static [FieldRule] {
+    match source {
+        "cinder" | "storageos" => &[("secretRef.name", REQUIRED)],
+        "csi" => &[("nodePublishSecretRef.name", SECRET_NAME)],
+        _ => &[],
+    }
+}
+
+/// Returns the additional rules for a source in a `PersistentVolume`.
+fn persistent_volume_rules(source: &str) -> &'static [FieldRule] {
+    match source {
+        "iscsi" => &[("secretRef.name", REQUIRED)],
+        "cinder" | "storageos" => &[("secretRef.name|namespace", REQUIRED)],
+        "csi" => PERSISTENT_CSI,
+        _ => &[],
+    }
+}
 
 /// Validates the source of a pod's volume.
 pub(super) fn validate_pod_volume_source(errors: &mut ErrorList, volume: &Value, path: &FieldPath<'_>) {

@@ -10,6 +10,38 @@ const MAX_CREDENTIAL_SPEC_BYTES: usize = 64 * 1024;
 const MAX_DOMAIN_BYTES: usize = 255;
 const MAX_USER_BYTES: usize = 104;
 
+/// Pod spec fields that are forbidden when `os.name` is `windows`.
+const WINDOWS_FORBIDDEN_POD_FIELDS: [&str; 15] = [
+    "securityContext.appArmorProfile",
+    "securityContext.seLinuxOptions",
+    "hostUsers",
+    "hostPID",
+    "hostIPC",
+    "securityContext.seccompProfile",
+    "securityContext.fsGroup",
+    "securityContext.fsGroupChangePolicy",
+    "securityContext.sysctls",
+    "shareProcessNamespace",
+    "securityContext.runAsUser",
+    "securityContext.runAsGroup",
+    "securityContext.supplementalGroups",
+    "securityContext.supplementalGroupsPolicy",
+    "securityContext.seLinuxChangePolicy",
+];
+const WINDOWS_FORBIDDEN_CONTAINER_FIELDS: [&str; 10] = [
+    "securityContext.appArmorProfile",
+    "securityContext.seLinuxOptions",
+    "securityContext.seccompProfile",
+    "securityContext.capabilities",
+    "securityContext.readOnlyRootFilesystem",
+    "securityContext.privileged",
+    "securityContext.allowPrivilegeEscalation",
+    "securityContext.procMount",
+    "securityContext.runAsUser",
+    "securityContext.runAsGroup",
+];
+const LINUX_FORBIDDEN_FIELDS: [&str; 1] = ["securityContext.windowsOptions"];
+
 /// Validates the `windowsOptions` of a security context.
 pub(super) fn validate_windows_options(errors: &mut ErrorList, options: &Value, path: &FieldPath<'_>) {
     if let Some(name) = options["gmsaCredentialSpecName"].as_str() {
@@ -135,38 +167,6 @@ pub(super) fn validate_host_process(errors: &mut ErrorList, spec: &Value, path: 
         errors.add(FieldError::invalid(path.child("hostNetwork"), false, detail));
     }
 }
-
-/// Pod spec fields that are forbidden when `os.name` is `windows`.
-const WINDOWS_FORBIDDEN_POD_FIELDS: [&str; 15] = [
-    "securityContext.appArmorProfile",
-    "securityContext.seLinuxOptions",
-    "hostUsers",
-    "hostPID",
-    "hostIPC",
-    "securityContext.seccompProfile",
-    "securityContext.fsGroup",
-    "securityContext.fsGroupChangePolicy",
-    "securityContext.sysctls",
-    "shareProcessNamespace",
-    "securityContext.runAsUser",
-    "securityContext.runAsGroup",
-    "securityContext.supplementalGroups",
-    "securityContext.supplementalGroupsPolicy",
-    "securityContext.seLinuxChangePolicy",
-];
-const WINDOWS_FORBIDDEN_CONTAINER_FIELDS: [&str; 10] = [
-    "securityContext.appArmorProfile",
-    "securityContext.seLinuxOptions",
-    "securityContext.seccompProfile",
-    "securityContext.capabilities",
-    "securityContext.readOnlyRootFilesystem",
-    "securityContext.privileged",
-    "securityContext.allowPrivilegeEscalation",
-    "securityContext.procMount",
-    "securityContext.runAsUser",
-    "securityContext.runAsGroup",
-];
-const LINUX_FORBIDDEN_FIELDS: [&str; 1] = ["securityContext.windowsOptions"];
 
 /// Validates `spec.os`, and rejects fields that the named operating system does not support.
 pub(super) fn validate_pod_os(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
