@@ -7,6 +7,9 @@ use kube_shared_telemetry::prometheus::{MetricType, TextEncoder};
 use super::call::ApiRequest;
 use super::{ApiServerState, respond};
 
+/// The message of a failed `etcd` or `etcd-readiness` check.
+const STORE_FAILURE: &str = "the store is not well";
+
 /// The names of upstream's post-start hooks. They always pass, because this server finishes that work before
 /// it serves requests.
 const POST_START_HOOKS: &[&str] = &[
@@ -162,7 +165,6 @@ impl ApiServerState {
 
     /// Returns the checks of an endpoint, under upstream's names.
     fn health_checks(&self, endpoint: HealthEndpoint, is_store_healthy: bool) -> Vec<HealthCheck> {
-        const STORE_FAILURE: &str = "the store is not well";
         let mut checks = vec![
             HealthCheck::passed("ping"),
             HealthCheck::passed("log"),
@@ -196,8 +198,9 @@ impl ApiServerState {
             ));
         }
 
-        checks
-            .extend(POST_START_HOOKS.iter().map(|name| HealthCheck::passed(format!("poststarthook/{name}"))));
+        for hook in POST_START_HOOKS {
+            checks.push(HealthCheck::passed(format!("poststarthook/{hook}")));
+        }
         checks.extend(LATE_CHECKS.map(HealthCheck::passed));
 
         if endpoint == HealthEndpoint::Readyz {

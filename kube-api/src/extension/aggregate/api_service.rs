@@ -11,13 +11,37 @@ use crate::catalog::view::WatchedObjects;
 /// other value means unmanaged.
 pub(super) const AUTOMANAGED_LABEL: &str = "kube-aggregator.kubernetes.io/automanaged";
 
+/// The times at which this server recreates and corrects an `APIService` that it manages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum SyncPolicy {
+    /// After every change.
+    Always,
+    /// Only at startup.
+    OnStart,
+}
+
+impl SyncPolicy {
+    /// Parses the value of the [`AUTOMANAGED_LABEL`] label. Returns `None` if it means unmanaged.
+    fn from_label(value: &str) -> Option<Self> {
+        [Self::Always, Self::OnStart].into_iter().find(|policy| policy.label() == value)
+    }
+
+    /// Returns the value for the [`AUTOMANAGED_LABEL`] label.
+    pub(super) fn label(self) -> &'static str {
+        match self {
+            Self::Always => "true",
+            Self::OnStart => "onstart",
+        }
+    }
+}
+
 /// The fields of a stored `APIService` that the aggregator uses.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct ApiServiceInfo {
     pub(super) name: String,
     pub(super) uid: String,
-    /// The value of the [`AUTOMANAGED_LABEL`] label.
-    pub(super) managed: String,
+    /// The policy in the [`AUTOMANAGED_LABEL`] label, or `None` if this server does not manage the object.
+    pub(super) sync: Option<SyncPolicy>,
     pub(super) spec: Value,
     /// The `Available` condition, or `null`.
     pub(super) available: Value,
@@ -35,7 +59,7 @@ impl ApiServiceInfo {
         Self {
             name: meta(object, "name").to_owned(),
             uid: meta(object, "uid").to_owned(),
-            managed: managed.unwrap_or_default().to_owned(),
+            sync: managed.and_then(SyncPolicy::from_label),
             spec: object["spec"].clone(),
             available: available.cloned().unwrap_or_default(),
         }

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::api_service::{AUTOMANAGED_LABEL, ApiServiceInfo};
+use super::api_service::{AUTOMANAGED_LABEL, ApiServiceInfo, SyncPolicy};
 use super::status::{self, AvailableCondition};
 use super::{GROUP, PLURAL};
 use crate::catalog::ServedApiCatalog;
@@ -34,8 +34,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// The desired state of a local `APIService`.
 #[derive(Debug, Clone, PartialEq)]
 struct DesiredApiService {
-    /// Whether the `APIService` is recreated and corrected after every change, rather than only at startup.
-    sync_always: bool,
+    sync: SyncPolicy,
     spec: Value,
 }
 
@@ -98,16 +97,19 @@ fn desired_api_services(catalog: &ServedApiCatalog) -> BTreeMap<String, DesiredA
             continue;
         }
         // A group version that is not built in belongs to a CRD, which can come and go at any time.
-        let builtin = priority::builtin(&kind.group, &kind.version);
-        let spec = spec(&kind.group, &kind.version, builtin.unwrap_or(priority::CRD_DEFAULT));
+        let (priority, sync) = match priority::builtin(&kind.group, &kind.version) {
+            Some(priority) => (priority, SyncPolicy::OnStart),
+            None => (priority::CRD_DEFAULT, SyncPolicy::Always),
+        };
+        let spec = spec(&kind.group, &kind.version, priority);
         let name = format!("{}.{}", kind.version, kind.group);
-        desired.insert(name, DesiredApiService { sync_always: builtin.is_none(), spec });
+        desired.insert(name, DesiredApiService { sync, spec });
     }
 
     for api in catalog.apis.iter().filter(|api| api.is_auto_registered && api.group != GROUP) {
         let spec = spec(&api.group, &api.version, api.priority);
         let name = format!("{}.{}", api.version, api.group);
-        desired.insert(name, DesiredApiService { sync_always: false, spec });
+        desired.insert(name, DesiredApiService { sync: SyncPolicy::OnStart, spec });
     }
     desired
 }
@@ -124,7 +126,7 @@ fn spec(group: &str, version: &str, priority: DiscoveryPriority) -> Value {
     spec
 }
 
-/// Plans the reconcile actions. Deletions and edits by users are kept unless `sync_always` is set; any other
+/// Plans the reconcile actions. Deletions and edits by users are kept except under [`SyncPolicy::Always`]; any other
 /// `APIService` is synced only once, while it is not in `synced`. A Service set by a user is kept, so that an
 /// external metrics server can replace the built-in metrics API.
 fn plan_actions(
@@ -137,7 +139,8 @@ fn plan_actions(
 
     let existing_names: HashSet<&String> = existing.iter().map(|api_service| &api_service.name).collect();
     for (name, api_service) in desired {
-        if !existing_names.contains(name) && (api_service.sync_always || !synced.contains(name)) {
+        let needs_sync = api_service.sync == SyncPolicy::Always || !synced.contains(name);
+        if needs_sync && !existing_names.contains(name) {
             actions.push((name.clone(), ApiServiceSyncAction::Create(api_service.clone())));
         }
     }
@@ -159,10 +162,10 @@ fn plan_for_existing(
     desired: Option<&DesiredApiService>,
     is_first_sync: bool,
 ) -> Option<ApiServiceSyncAction> {
-    let is_managed = match existing.managed.as_str() {
-        "true" => true,
-        "onstart" => is_first_sync && !existing.is_remote(),
-        _ => false,
+    let is_managed = match existing.sync {
+        Some(SyncPolicy::Always) => true,
+        Some(SyncPolicy::OnStart) => is_first_sync && !existing.is_remote(),
+        None => false,
     };
     if is_managed {
         let Some(desired) = desired else { return Some(ApiServiceSyncAction::Delete(existing.uid.clone())) };
@@ -200,8 +203,8 @@ async fn try_apply_action(registry: &Registry, name: &str, action: &ApiServiceSy
     let subject = ResourceRequestContext::new(&registry.kind(GROUP, "v1", PLURAL)?, "", name, User::server());
     let options = server_write_options()?;
     match action {
-        ApiServiceSyncAction::Create(DesiredApiService { sync_always, spec }) => {
-            let labels = json!({AUTOMANAGED_LABEL: if *sync_always { "true" } else { "onstart" }});
+        ApiServiceSyncAction::Create(DesiredApiService { sync, spec }) => {
+            let labels = json!({AUTOMANAGED_LABEL: sync.label()});
             let object = json!({
                 "kind": "APIService",
                 "apiVersion": format!("{GROUP}/v1"),
@@ -238,7 +241,8 @@ mod tests {
 
     fn desired_api_services(sync_always: bool) -> BTreeMap<String, DesiredApiService> {
         let spec = spec("a", "v1", DiscoveryPriority { group: 1, version: 1 });
-        BTreeMap::from([("v1.a".to_owned(), DesiredApiService { sync_always, spec })])
+        let sync = if sync_always { SyncPolicy::Always } else { SyncPolicy::OnStart };
+        BTreeMap::from([("v1.a".to_owned(), DesiredApiService { sync, spec })])
     }
 
     fn existing_api_service(name: &str, managed: &str, more: Value) -> ApiServiceInfo {

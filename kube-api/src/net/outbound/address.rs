@@ -2,25 +2,52 @@
 
 use std::net::IpAddr;
 
-/// Returns the reason why an address may not be dialed, if any. Link-local addresses expose services such as
-/// cloud metadata, and unspecified or multicast addresses are not hosts. Loopback is allowed only if
-/// `is_admin_configured` is set, because ordinary users control the addresses of Services.
-pub(crate) fn blocked_address_reason(address: IpAddr, is_admin_configured: bool) -> Option<&'static str> {
+/// The first two segments of `fd00:ec2::/32`, which contains the IPv6 address of the EC2 metadata service.
+const EC2_METADATA_PREFIX: [u16; 2] = [0xfd00, 0x0ec2];
+
+/// Whether a call may reach this server's own host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LoopbackPolicy {
+    /// For a URL that an administrator has configured.
+    Allow,
+    /// For any other destination. Ordinary users control the addresses of Services, for example.
+    Deny,
+}
+
+/// The reason why an address may not be dialed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BlockedAddress {
+    /// Link-local addresses expose services such as cloud metadata.
+    #[error("link-local addresses are not allowed")]
+    LinkLocal,
+    /// The address is unspecified or multicast.
+    #[error("the address is none of a host")]
+    NotAHost,
+    #[error("loopback addresses are not allowed")]
+    Loopback,
+}
+
+/// Checks that an address may be dialed.
+pub(crate) fn check_address(address: IpAddr, loopback: LoopbackPolicy) -> Result<(), BlockedAddress> {
+    // An IPv4-mapped IPv6 address reaches the IPv4 host, so it must pass the same checks.
     let address = address.to_canonical();
-    let link_local = match address {
+
+    let is_link_local = match address {
         IpAddr::V4(address) => address.is_link_local(),
-        // `fd00:ec2::/32` contains the IPv6 address of the EC2 metadata service.
-        IpAddr::V6(address) => address.is_unicast_link_local() || address.segments()[..2] == [0xfd00, 0x0ec2],
+        IpAddr::V6(address) => {
+            address.is_unicast_link_local() || address.segments().starts_with(&EC2_METADATA_PREFIX)
+        }
     };
-    if link_local {
-        Some("link-local addresses are not allowed")
-    } else if address.is_unspecified() || address.is_multicast() {
-        Some("the address is none of a host")
-    } else if address.is_loopback() && !is_admin_configured {
-        Some("loopback addresses are not allowed")
-    } else {
-        None
+    if is_link_local {
+        return Err(BlockedAddress::LinkLocal);
     }
+    if address.is_unspecified() || address.is_multicast() {
+        return Err(BlockedAddress::NotAHost);
+    }
+    if address.is_loopback() && loopback == LoopbackPolicy::Deny {
+        return Err(BlockedAddress::Loopback);
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -49,11 +76,15 @@ mod tests {
         ] {
             let parsed: IpAddr = address.parse().unwrap();
             assert_eq!(
-                blocked_address_reason(parsed, true).is_none(),
+                check_address(parsed, LoopbackPolicy::Allow).is_ok(),
                 is_admin_configured,
                 "{address}, written down"
             );
-            assert_eq!(blocked_address_reason(parsed, false).is_none(), service, "{address}, of a service");
+            assert_eq!(
+                check_address(parsed, LoopbackPolicy::Deny).is_ok(),
+                service,
+                "{address}, of a service"
+            );
         }
     }
 }

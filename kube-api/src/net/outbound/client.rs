@@ -17,7 +17,7 @@ use kube_shared_transport::{TlsStream, host_network};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-use super::address::blocked_address_reason;
+use super::address::{LoopbackPolicy, check_address};
 use super::egress::{self, EgressStream};
 use super::error::{RequestError, TransportError};
 use super::metrics;
@@ -250,7 +250,7 @@ impl OutboundClient {
         if let Some(dialer) = self.target.egress.and_then(EgressType::dialer) {
             // The proxy resolves host names, so only an IP address can be checked here.
             if let Ok(ip) = host.parse()
-                && let Some(reason) = blocked_address_reason(ip, self.target.is_admin_configured())
+                && let Err(reason) = check_address(ip, self.loopback_policy())
             {
                 return Err(TransportError::Blocked { address: host.to_owned(), reason });
             }
@@ -270,17 +270,22 @@ impl OutboundClient {
         Ok(Box::new(stream))
     }
 
+    fn loopback_policy(&self) -> LoopbackPolicy {
+        if self.target.is_admin_configured() { LoopbackPolicy::Allow } else { LoopbackPolicy::Deny }
+    }
+
     /// Connects to the first allowed address that accepts the connection.
     async fn connect(&self, addresses: Vec<SocketAddr>) -> Result<TcpStream, TransportError> {
         let mut allowed = Vec::new();
         let mut first_refusal = None;
         for address in addresses {
-            match blocked_address_reason(address.ip(), self.target.is_admin_configured()) {
-                None => allowed.push(address),
-                Some(reason) if first_refusal.is_none() => {
+            match check_address(address.ip(), self.loopback_policy()) {
+                Ok(()) => allowed.push(address),
+                Err(reason) if first_refusal.is_none() => {
                     first_refusal = Some(TransportError::Blocked { address: address.to_string(), reason });
                 }
-                Some(_) => {}
+                // The error names only the first blocked address.
+                Err(_) => {}
             }
         }
 

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 
 use http::StatusCode;
 
+use super::address::BlockedAddress;
 use super::client::MAX_REDIRECTS;
 use super::tls::ClientTlsError;
 
@@ -30,7 +31,7 @@ pub(crate) enum TransportError {
     Service(#[from] ServiceError),
     /// The address filter forbids the destination.
     #[error("dial tcp {address}: {reason}")]
-    Blocked { address: String, reason: &'static str },
+    Blocked { address: String, reason: BlockedAddress },
     #[error("no such host")]
     NoSuchHost,
     /// The host's lookup or a tunnel through a proxy failed.

@@ -52,7 +52,10 @@ impl OutboundClient {
     /// GETs the target's URL and parses the response as JSON.
     pub(crate) async fn fetch_json(&self, timeout: Duration) -> Result<Value, RequestError> {
         let body = self.fetch(timeout).await?;
-        serde_json::from_slice(&body).map_err(|_| self.fetch_error(TransportError::NotJson))
+        serde_json::from_slice(&body).map_err(|error| {
+            tracing::debug!(%error, "failed to parse the response of an outbound call as JSON");
+            self.fetch_error(TransportError::NotJson)
+        })
     }
 
     fn fetch_error(&self, cause: TransportError) -> RequestError {

@@ -64,6 +64,7 @@ pub(crate) fn client_config_with_verifier(
     let Some(identity) = identity else { return Ok(Arc::new(builder.with_no_client_auth())) };
 
     let chain = parse_certificates(identity.cert_pem.as_bytes())?;
+    // The parser's error is dropped, because it may quote the private key.
     let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes())
         .map_err(|_| ClientTlsError::MalformedKey)?;
     let key = crypto_provider().key_provider.load_private_key(key)?;

@@ -44,9 +44,18 @@ impl<'c> OwnerPod<'c> {
     }
 }
 
-/// The DeviceClasses that provide an extended resource, each with its two quota resource names.
+/// The two quota resource names to which the devices of a DeviceClass are charged.
 #[derive(Debug)]
-pub struct ExtendedResourceClasses(BTreeMap<String, [String; 2]>);
+struct QuotaNames {
+    /// The name from the class's `extendedResourceName`.
+    explicit: String,
+    /// The name from the class's own name.
+    implicit: String,
+}
+
+/// The DeviceClasses that provide an extended resource, each with its quota resource names.
+#[derive(Debug)]
+pub struct ExtendedResourceClasses(BTreeMap<String, QuotaNames>);
 
 impl ExtendedResourceClasses {
     /// Selects the classes that have an `extendedResourceName`.
@@ -55,7 +64,10 @@ impl ExtendedResourceClasses {
         for class in classes {
             let Some(name) = class["metadata"]["name"].as_str() else { continue };
             let Some(resource) = class["spec"]["extendedResourceName"].as_str() else { continue };
-            let quota_names = [format!("requests.{resource}"), format!("{IMPLICIT_PREFIX}{name}")];
+            let quota_names = QuotaNames {
+                explicit: format!("requests.{resource}"),
+                implicit: format!("{IMPLICIT_PREFIX}{name}"),
+            };
             by_class.insert(name.to_owned(), quota_names);
         }
         Self(by_class)
@@ -63,7 +75,7 @@ impl ExtendedResourceClasses {
 
     /// Whether claims are charged to this quota resource name.
     pub fn charges(&self, name: &str) -> bool {
-        self.0.values().flatten().any(|charged| charged == name)
+        self.0.values().any(|names| names.explicit == name || names.implicit == name)
     }
 
     /// Returns the usage of the claims of one namespace, in addition to that of its pods. `pod_named` looks up
@@ -95,8 +107,8 @@ impl ExtendedResourceClasses {
     fn add_claim(&self, claim: &Value, total: &mut Amounts) {
         for (name, count) in usage("resource.k8s.io", "resourceclaims", claim) {
             let Some(class) = name.strip_suffix(DEVICE_CLASS_SUFFIX) else { continue };
-            let Some(quota_names) = self.0.get(class) else { continue };
-            let charges: Amounts = quota_names.iter().map(|name| (name.clone(), count)).collect();
+            let Some(QuotaNames { explicit, implicit }) = self.0.get(class) else { continue };
+            let charges = Amounts::from([(explicit.clone(), count), (implicit.clone(), count)]);
             add(total, &charges);
         }
     }
