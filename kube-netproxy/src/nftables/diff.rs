@@ -19,6 +19,10 @@ use super::map;
 use super::object::{NftMessageType, TABLE, TableWriter};
 use crate::{Backend, Config, Destination, Family, Frontend, FrontendAction, FrontendKey, Masquerade};
 
+/// Maximum number of unreferenced chains to keep. The next change may reuse them, and adding a chain makes
+/// the kernel check the whole table for loops.
+const MAX_IDLE_CHAINS: usize = 64;
+
 /// A frontend (a Service address and port) as installed in the kernel, with its endpoints in the order of
 /// their map indexes.
 #[derive(Debug, Clone)]
@@ -113,10 +117,6 @@ struct RefCountedChain {
     id: u32,
     ref_count: usize,
 }
-
-/// Maximum number of unreferenced chains to keep. The next change may reuse them, and adding a chain makes
-/// the kernel check the whole table for loops.
-const MAX_IDLE_CHAINS: usize = 64;
 
 /// The number of elements that a change adds and removes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -307,7 +307,7 @@ impl ServiceTable {
 
     /// Adds a reference to a chain, creating it on first use, and returns its ID.
     fn acquire_chain(&mut self, chain: DispatchTarget, plan: &mut TransactionPlan) -> u32 {
-        if let (_, Verdict::Goto(ServiceChain::Balance(class))) = chain
+        if let Verdict::Goto(ServiceChain::Balance(class)) = chain.verdict
             && self.classes.insert(class)
         {
             plan.classes.push(class);
@@ -339,16 +339,16 @@ impl ServiceTable {
 
     /// Deletes all unreferenced chains.
     fn delete_idle_chains(&mut self, plan: &mut TransactionPlan) {
-        for ((map, _), chain_ref) in self.chains.extract_if(.., |_, chain_ref| chain_ref.ref_count == 0) {
-            plan.removed(map).push(|out| encode_chain(chain_ref.id, None, out));
+        for (target, chain_ref) in self.chains.extract_if(.., |_, chain_ref| chain_ref.ref_count == 0) {
+            plan.removed(target.map).push(|out| encode_chain(chain_ref.id, None, out));
         }
         self.idle_chains = 0;
 
         // A load-balancing chain goes once neither verdict map leads to it.
         let unused = self.classes.extract_if(.., |class| {
-            let target = Verdict::Goto(ServiceChain::Balance(*class));
-            !self.chains.contains_key(&(map::CHAINS, target))
-                && !self.chains.contains_key(&(map::TARGETS, target))
+            let verdict = Verdict::Goto(ServiceChain::Balance(*class));
+            !self.chains.contains_key(&DispatchTarget { map: map::CHAINS, verdict })
+                && !self.chains.contains_key(&DispatchTarget { map: map::TARGETS, verdict })
         });
         plan.unused_classes = unused.collect();
     }
@@ -511,8 +511,8 @@ impl TransactionPlan {
                 writer.rule(&name, &rule);
             }
         }
-        for ((map, target), number) in std::mem::take(&mut self.chains) {
-            let target = match target {
+        for (DispatchTarget { map, verdict }, number) in std::mem::take(&mut self.chains) {
+            let target = match verdict {
                 Verdict::Accept => Verdict::Accept,
                 Verdict::Drop => Verdict::Drop,
                 Verdict::Jump(chain) | Verdict::Goto(chain) => Verdict::Goto(chain.to_string()),

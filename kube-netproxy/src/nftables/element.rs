@@ -18,8 +18,16 @@ const NFTA_SET_ELEM_KEY: u16 = 1;
 const NFTA_SET_ELEM_DATA: u16 = 2;
 const NFTA_SET_ELEM_KEY_END: u16 = 10;
 
-/// The name of a verdict map and a verdict stored in it.
-pub(super) type DispatchTarget = (&'static str, Verdict<ServiceChain>);
+/// Size at which a new chunk starts, in bytes. An attribute must stay under 64 KiB, and one element is under 1 KiB.
+const CHUNK_SIZE: usize = 60 * 1024;
+
+/// A verdict that is stored in a verdict map.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct DispatchTarget {
+    /// The name of the verdict map.
+    pub(super) map: &'static str,
+    pub(super) verdict: Verdict<ServiceChain>,
+}
 
 /// An nftables map element for one Service address and port. Its key is the address, protocol and port, plus
 /// any endpoint index, endpoint ID or source range in the variant.
@@ -58,8 +66,10 @@ impl MapElement {
     /// Returns the verdict map and verdict that this element dispatches to, if any.
     pub(super) fn chain(&self) -> Option<DispatchTarget> {
         match self {
-            Self::Service(chain) => Some((map::CHAINS, *chain)),
-            Self::Internal(chain) | Self::External(chain) => Some((map::TARGETS, *chain)),
+            Self::Service(chain) => Some(DispatchTarget { map: map::CHAINS, verdict: *chain }),
+            Self::Internal(chain) | Self::External(chain) => {
+                Some(DispatchTarget { map: map::TARGETS, verdict: *chain })
+            }
             Self::Endpoint(..) | Self::Member(..) | Self::Restricted | Self::Source(_) => None,
         }
     }
@@ -195,9 +205,6 @@ pub(super) struct EncodedElements {
     chunks: Vec<Vec<u8>>,
     pub(super) count: usize,
 }
-
-/// Size at which a new chunk starts, in bytes. An attribute must stay under 64 KiB, and one element is under 1 KiB.
-const CHUNK_SIZE: usize = 60 * 1024;
 
 impl EncodedElements {
     pub(super) fn push(&mut self, encode: impl FnOnce(&mut AttributeWriter<'_>)) {

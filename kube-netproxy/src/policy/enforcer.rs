@@ -171,7 +171,7 @@ impl Enforcer {
                     let pause = pacer.pause_after(started.elapsed()).max(self.config.min_sync_period);
                     next_sync = Instant::now() + if dirty { self.config.retry_period } else { pause };
                 }
-                Some((pod, done)) = self.admissions.recv() => {
+                Some(PolicyEnforcementRequest { pod, done }) = self.admissions.recv() => {
                     state.waiting.push(WaitingPod { ips: pod.ips.clone(), done });
                     // No Service leads to the pod yet, so the receivers are not notified.
                     state.policies.send_if_modified(|policies| {

@@ -22,8 +22,13 @@ pub struct NewPod {
     pub ips: Vec<IpAddr>,
 }
 
-/// A new pod, and the channel to notify once its policies are enforced.
-pub(super) type PolicyEnforcementRequest = (NewPod, oneshot::Sender<Result<()>>);
+/// A request to enforce the policies of a new pod.
+#[derive(Debug)]
+pub(super) struct PolicyEnforcementRequest {
+    pub(super) pod: NewPod,
+    /// The channel to notify once the pod's policies are enforced.
+    pub(super) done: oneshot::Sender<Result<()>>,
+}
 
 /// Blocks a new pod's startup until its network policies are enforced. Clones refer to the same
 /// [`Enforcer`](super::Enforcer).
@@ -44,7 +49,8 @@ impl PodStartGate {
     pub async fn admit(&self, pod: NewPod) -> Result<()> {
         let (done, enforced) = oneshot::channel();
         let wait = async {
-            self.admissions.send((pod, done)).await.map_err(|_| Error::Stopped)?;
+            // The channels' errors say only that the enforcer has dropped its end.
+            self.admissions.send(PolicyEnforcementRequest { pod, done }).await.map_err(|_| Error::Stopped)?;
             enforced.await.map_err(|_| Error::Stopped)?
         };
         timeout(self.admission_timeout, wait)

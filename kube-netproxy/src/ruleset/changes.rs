@@ -7,6 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::FrontendKey;
 
+/// Number of journal entries kept. Older versions need a full sync.
+const CAPACITY: usize = 8192;
+
 /// Identifies one state of a [`super::Ruleset`]. Versions of different rulesets, including clones, never match.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Version {
@@ -46,9 +49,6 @@ pub(super) struct ChangeJournal {
     number: u64,
     entries: VecDeque<Change>,
 }
-
-/// Number of journal entries kept. Older versions need a full sync.
-const CAPACITY: usize = 8192;
 
 impl ChangeJournal {
     pub(super) fn push(&mut self, change: Change) {

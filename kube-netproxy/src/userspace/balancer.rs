@@ -27,6 +27,14 @@ struct Affinity {
     last_used: Instant,
 }
 
+/// An attempt to find an endpoint for one connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Attempt {
+    First,
+    /// The previous endpoint has failed, so a client with session affinity moves to the next one.
+    Retry,
+}
+
 impl RoundRobinBalancer {
     pub(super) fn new(frontend: Arc<Frontend>) -> Self {
         Self { frontend, next: 0, clients: HashMap::new() }
@@ -47,16 +55,15 @@ impl RoundRobinBalancer {
         self.frontend.target.backends().len()
     }
 
-    /// Picks the endpoint for a new connection. With `retry`, a client with session affinity moves to the
-    /// next endpoint.
-    pub(super) fn pick(&mut self, client: IpAddr, now: Instant, retry: bool) -> Option<Backend> {
+    /// Picks the endpoint for a new connection.
+    pub(super) fn pick(&mut self, client: IpAddr, now: Instant, attempt: Attempt) -> Option<Backend> {
         let Some(seconds) = self.frontend.affinity else {
             return self.next();
         };
         let affinity_timeout = Duration::from_secs(seconds.into());
         let backend = match self.clients.get(&client) {
             Some(known)
-                if !retry
+                if attempt == Attempt::First
                     && now.duration_since(known.last_used) < affinity_timeout
                     && self.has_backend(&known.backend) =>
             {
@@ -109,29 +116,31 @@ mod tests {
     async fn balancer_picks_endpoints_round_robin() {
         let mut balancer = RoundRobinBalancer::new(frontend(&[1, 2, 3], None));
         let client = IpAddr::from([1, 1, 1, 1]);
-        let mut picked: Vec<_> = (0..6).map_while(|_| balancer.pick(client, Instant::now(), false)).collect();
+        let mut picked: Vec<_> =
+            (0..6).map_while(|_| balancer.pick(client, Instant::now(), Attempt::First)).collect();
         picked.sort();
         assert_eq!(picked, [1, 1, 2, 2, 3, 3].map(backend));
         balancer.update(frontend(&[], None));
-        assert_eq!(balancer.pick(client, Instant::now(), false), None);
+        assert_eq!(balancer.pick(client, Instant::now(), Attempt::First), None);
     }
 
     #[tokio::test(start_paused = true)]
     async fn session_affinity_ends_on_timeout_or_endpoint_removal() {
         let mut balancer = RoundRobinBalancer::new(frontend(&[1, 2], Some(10)));
         let client = IpAddr::from([1, 1, 1, 1]);
-        let pick =
-            |balancer: &mut RoundRobinBalancer, retry| balancer.pick(client, Instant::now(), retry).unwrap();
-        let first = pick(&mut balancer, false);
+        let pick = |balancer: &mut RoundRobinBalancer, attempt| {
+            balancer.pick(client, Instant::now(), attempt).unwrap()
+        };
+        let first = pick(&mut balancer, Attempt::First);
         for _ in 0..5 {
             tokio::time::advance(Duration::from_secs(9)).await;
-            assert_eq!(pick(&mut balancer, false), first, "every connection renews it");
+            assert_eq!(pick(&mut balancer, Attempt::First), first, "every connection renews it");
         }
         tokio::time::advance(Duration::from_secs(10)).await;
-        let second = pick(&mut balancer, false);
+        let second = pick(&mut balancer, Attempt::First);
         assert_ne!(second, first, "time is over and it is the other's turn");
-        assert_eq!(pick(&mut balancer, true), first, "a dead endpoint is left");
+        assert_eq!(pick(&mut balancer, Attempt::Retry), first, "a dead endpoint is left");
         balancer.update(frontend(&[3], Some(10)));
-        assert_eq!(pick(&mut balancer, false), backend(3));
+        assert_eq!(pick(&mut balancer, Attempt::First), backend(3));
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::UserspaceConfig;
-use super::balancer::RoundRobinBalancer;
+use super::balancer::{Attempt, RoundRobinBalancer};
 
 /// Accepts connections until `shutdown`. Established connections stay open.
 pub(super) async fn serve(
@@ -79,8 +79,9 @@ async fn connect(
     config: &UserspaceConfig,
 ) -> Option<TcpStream> {
     let attempts = balancer.lock().len();
-    for attempt in 0..attempts {
-        let backend = balancer.lock().pick(peer.ip(), Instant::now(), attempt > 0)?;
+    for failures in 0..attempts {
+        let attempt = if failures == 0 { Attempt::First } else { Attempt::Retry };
+        let backend = balancer.lock().pick(peer.ip(), Instant::now(), attempt)?;
         match timeout(config.connect_timeout, TcpStream::connect((backend.address, backend.port))).await {
             Ok(Ok(stream)) => return Some(stream),
             Ok(Err(error)) => tracing::debug!(%backend, %error, "failed to connect to endpoint"),

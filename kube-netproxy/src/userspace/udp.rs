@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::UserspaceConfig;
-use super::balancer::RoundRobinBalancer;
+use super::balancer::{Attempt, RoundRobinBalancer};
 use crate::Backend;
 
 const MAX_DATAGRAM: usize = 64 * 1024;
@@ -84,7 +84,7 @@ async fn open_session(
     config: &UserspaceConfig,
 ) -> Option<UdpSession> {
     let now = Instant::now();
-    let backend = balancer.lock().pick(client.ip(), now, false)?;
+    let backend = balancer.lock().pick(client.ip(), now, Attempt::First)?;
     let any: SocketAddr = if backend.address.is_ipv4() {
         (Ipv4Addr::UNSPECIFIED, 0).into()
     } else {

@@ -14,6 +14,29 @@ use crate::{Destination, Family};
 /// fraction of a millisecond; beyond this limit a single dump is cheaper.
 const MAX_FILTERED_DELETES: usize = 8;
 
+// The attribute types of `linux/netfilter/nfnetlink_conntrack.h`.
+const CTA_TUPLE_ORIG: u16 = 1;
+const CTA_TUPLE_REPLY: u16 = 2;
+const CTA_FILTER: u16 = 25;
+const CTA_TUPLE_IP: u16 = 1;
+const CTA_TUPLE_PROTO: u16 = 2;
+const CTA_IP_V4_SRC: u16 = 1;
+const CTA_IP_V4_DST: u16 = 2;
+const CTA_PROTO_NUM: u16 = 1;
+const CTA_PROTO_SRC_PORT: u16 = 2;
+const CTA_PROTO_DST_PORT: u16 = 3;
+const CTA_FILTER_ORIG_FLAGS: u16 = 1;
+const CTA_FILTER_REPLY_FLAGS: u16 = 2;
+
+/// Flags that select the tuple fields a filter compares (`CTA_FILTER_F_*`).
+mod part {
+    pub(super) const SOURCE: u32 = 1 << 0;
+    pub(super) const DESTINATION: u32 = 1 << 1;
+    pub(super) const PROTOCOL: u32 = 1 << 3;
+    pub(super) const SOURCE_PORT: u32 = 1 << 4;
+    pub(super) const DESTINATION_PORT: u32 = 1 << 5;
+}
+
 /// Deletes the conntrack entries of removed endpoints with kernel-side filters where possible, and otherwise
 /// requests a scan of the whole conntrack table.
 ///
@@ -38,29 +61,6 @@ pub(in crate::nftables) fn delete_with_filters(
             return;
         }
     }
-}
-
-// The attribute types of `linux/netfilter/nfnetlink_conntrack.h`.
-const CTA_TUPLE_ORIG: u16 = 1;
-const CTA_TUPLE_REPLY: u16 = 2;
-const CTA_FILTER: u16 = 25;
-const CTA_TUPLE_IP: u16 = 1;
-const CTA_TUPLE_PROTO: u16 = 2;
-const CTA_IP_V4_SRC: u16 = 1;
-const CTA_IP_V4_DST: u16 = 2;
-const CTA_PROTO_NUM: u16 = 1;
-const CTA_PROTO_SRC_PORT: u16 = 2;
-const CTA_PROTO_DST_PORT: u16 = 3;
-const CTA_FILTER_ORIG_FLAGS: u16 = 1;
-const CTA_FILTER_REPLY_FLAGS: u16 = 2;
-
-/// Flags that select the tuple fields a filter compares (`CTA_FILTER_F_*`).
-mod part {
-    pub(super) const SOURCE: u32 = 1 << 0;
-    pub(super) const DESTINATION: u32 = 1 << 1;
-    pub(super) const PROTOCOL: u32 = 1 << 3;
-    pub(super) const SOURCE_PORT: u32 = 1 << 4;
-    pub(super) const DESTINATION_PORT: u32 = 1 << 5;
 }
 
 /// Encodes a filter for the UDP flows that were sent to the Service and are answered by the removed endpoint.
