@@ -19,7 +19,7 @@ use rustix::{
 };
 
 use crate::{
-    host::files::{make_private, make_private_parent},
+    host::files::{create_private_dir, create_private_parent},
     seam::MountPropagation,
 };
 
@@ -130,9 +130,9 @@ fn create_mount_point(target: &Path, is_dir: bool) -> io::Result<()> {
     }
 
     if is_dir {
-        return make_private(target);
+        return create_private_dir(target);
     }
-    make_private_parent(target)?;
+    create_private_parent(target)?;
     std::fs::File::create_new(target)?;
     Ok(())
 }
