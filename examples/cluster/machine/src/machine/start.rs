@@ -16,6 +16,7 @@ use crate::components::control_plane::{
 use crate::components::gateway_forwarding::GatewayForwarding;
 use crate::components::ha::shared_store;
 use crate::components::health::HealthBoard;
+use crate::components::identity::cluster::ClusterLifetime;
 use crate::components::node::{self, ControlPlaneHosting, mesh, simulated};
 use crate::components::store::{self, OpenedStore};
 use crate::components::{
@@ -162,7 +163,7 @@ pub(super) async fn open_store(
     if spec.is_external {
         shared_store::admit(&*store.wrapped, node).await?;
     }
-    store.is_ephemeral = identity::store::admit(&*store.wrapped, spec).await?;
+    store.lifetime = identity::store::admit(&*store.wrapped, spec).await?;
     Ok(store)
 }
 
@@ -208,8 +209,7 @@ pub(super) async fn start_control_plane(
             .await?;
 
             // The etcd pod keeps its store on disk.
-            let is_ephemeral = false;
-            publish_lifetime(&handle, is_ephemeral).await;
+            publish_lifetime(&handle, ClusterLifetime::Lasting).await;
             handle
         }
     };
@@ -233,9 +233,9 @@ async fn start_in_process(
     let spec = &machine.control_plane;
     shared_store::record(spec)?;
 
-    let is_ephemeral = store.is_ephemeral;
+    let lifetime = store.lifetime;
     let (handle, cluster) = control_plane::start(spec, store, supervisor, progress).await?;
-    publish_lifetime(&handle, is_ephemeral).await;
+    publish_lifetime(&handle, lifetime).await;
 
     let hosting = ControlPlaneHosting::InProcess { pki: &handle.pki, command: lifecycle.visible_command() };
     node::start_and_wait(&machine.node, &handle.assembly, hosting, &lifecycle.health, forwarding, progress)
@@ -265,11 +265,11 @@ async fn refuse_used_addresses(spec: &SettingsSpec) -> Result<(), Failure> {
 }
 
 /// Records in the cluster's identity whether its store is ephemeral.
-async fn publish_lifetime(handle: &ControlPlaneHandle, is_ephemeral: bool) {
+async fn publish_lifetime(handle: &ControlPlaneHandle, lifetime: ClusterLifetime) {
     handle
         .assembly
         .reconcile_once("the cluster's identity", move |admin| {
-            identity::cluster::set_ephemeral(admin, is_ephemeral)
+            identity::cluster::set_lifetime(admin, lifetime)
         })
         .await;
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use kube_cluster_compose::Failure;
 use kube_node::seam::{Runtime, SandboxStatus};
 
-use crate::components::static_pods::ROLES;
+use crate::components::static_pods::Role;
 
 /// Stops the containers of `sandboxes` as the kubelet would, unless `max_grace_period` is zero. The
 /// control plane keeps running, since pods may need it to shut down, and it survives a kill.
@@ -25,5 +25,5 @@ pub(crate) async fn terminate(
 
 fn is_control_plane(sandbox: &SandboxStatus) -> bool {
     let component = sandbox.labels.get("component");
-    sandbox.pod.namespace == "kube-system" && component.is_some_and(|name| ROLES.contains(&name.as_str()))
+    sandbox.pod.namespace == "kube-system" && component.is_some_and(|name| Role::from_name(name).is_some())
 }

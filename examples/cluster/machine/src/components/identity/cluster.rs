@@ -51,8 +51,18 @@ impl ClusterIdentity {
     }
 }
 
+/// Whether a cluster survives a restart of its control plane.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum ClusterLifetime {
+    /// The store keeps the cluster.
+    Lasting,
+    /// The next start may find the store empty, and create a cluster with another ID.
+    Ephemeral,
+}
+
 /// Tells workers whether the cluster will have another identity after a restart.
-pub(crate) async fn set_ephemeral(admin: Client, is_ephemeral: bool) -> Result<(), Failure> {
+pub(crate) async fn set_lifetime(admin: Client, lifetime: ClusterLifetime) -> Result<(), Failure> {
+    let is_ephemeral = lifetime == ClusterLifetime::Ephemeral;
     let cluster = ClusterIdentity::read(&admin).await?;
     if cluster.is_some_and(|cluster| cluster.is_ephemeral == is_ephemeral) {
         return Ok(());

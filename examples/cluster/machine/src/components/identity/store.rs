@@ -2,9 +2,9 @@
 
 use kube_cluster_compose::Failure;
 use kube_store::Store;
-use serde_json::Value;
+use serde::Deserialize;
 
-use super::cluster::{ClusterMismatch, NAMESPACE};
+use super::cluster::{ClusterLifetime, ClusterMismatch, NAMESPACE};
 use super::record_refusal;
 use crate::components::health::Reason;
 use crate::config::StoreChoice;
@@ -33,21 +33,32 @@ enum Admission {
     Foreign(ClusterMismatch),
 }
 
-/// Refuses a store that holds another cluster than the machine's, or none. Returns whether the cluster is ephemeral.
-pub(crate) async fn admit(store: &dyn Store, spec: &StoreSpec) -> Result<bool, Failure> {
+/// The part of a stored namespace that is read, so that no other field can make it unreadable.
+#[derive(Deserialize)]
+struct StoredNamespace {
+    metadata: StoredMetadata,
+}
+
+#[derive(Deserialize)]
+struct StoredMetadata {
+    uid: String,
+}
+
+/// Refuses a store that holds another cluster than the machine's, or none.
+pub(crate) async fn admit(store: &dyn Store, spec: &StoreSpec) -> Result<ClusterLifetime, Failure> {
     let dir = &spec.data_dir;
     let is_custom = spec.custom.is_some();
     if spec.kind == StoreChoice::Memory && !is_custom {
-        return Ok(true);
+        return Ok(ClusterLifetime::Ephemeral);
     }
 
     let recorded = DataDirState::read(dir)?.cluster;
     let stored = read(store).await?;
     let cause = match judge(recorded.as_ref(), stored, is_custom) {
-        Admission::Lasting => return Ok(false),
+        Admission::Lasting => return Ok(ClusterLifetime::Lasting),
         Admission::Ephemeral => {
             DataDirState::update(dir, |state| state.cluster = Some(ClusterBinding::Any))?;
-            return Ok(true);
+            return Ok(ClusterLifetime::Ephemeral);
         }
         Admission::Foreign(mismatch) => mismatch.to_string(),
         Admission::Emptied => format!(
@@ -65,11 +76,10 @@ async fn read(store: &dyn Store) -> Result<StoredCluster, Failure> {
         return Ok(StoredCluster::Empty);
     };
 
-    // An encrypted value is not JSON.
-    let namespace: Value = serde_json::from_slice(&stored).unwrap_or_default();
-    match namespace["metadata"]["uid"].as_str() {
-        Some(id) => Ok(StoredCluster::Id(id.to_owned())),
-        None => Ok(StoredCluster::Unreadable),
+    match serde_json::from_slice::<StoredNamespace>(&stored) {
+        Ok(namespace) => Ok(StoredCluster::Id(namespace.metadata.uid)),
+        // An encrypted value is not JSON.
+        Err(_) => Ok(StoredCluster::Unreadable),
     }
 }
 

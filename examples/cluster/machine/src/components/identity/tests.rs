@@ -14,7 +14,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::claim::NodeClaim;
-use super::cluster::{ClusterIdentity, set_ephemeral};
+use super::cluster::{ClusterIdentity, ClusterLifetime, set_lifetime};
 use super::*;
 use crate::config::MachineConfig;
 use crate::procedures::admin::adopt_cluster;
@@ -95,7 +95,7 @@ async fn worker_follows_each_cluster_of_memory_store() {
 
     for _ in 0..2 {
         let cluster = cluster().await;
-        set_ephemeral(cluster.admin(), true).await.unwrap();
+        set_lifetime(cluster.admin(), ClusterLifetime::Ephemeral).await.unwrap();
         check.run(&cluster.admin()).await.unwrap();
         assert_eq!(recorded(dir.path()), Some(ClusterBinding::Any));
     }

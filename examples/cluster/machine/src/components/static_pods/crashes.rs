@@ -10,7 +10,7 @@ use kube_ctrl_informer::next_poll;
 use kube_node::seam::{ContainerFilter, ContainerState, ContainerStatus, Runtime};
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
 
-use super::ROLES;
+use super::Role;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of bytes read from the end of a log.
@@ -42,7 +42,7 @@ pub(super) async fn report(runtime: &dyn Runtime) -> Infallible {
 async fn failed_containers(runtime: &dyn Runtime) -> Vec<ContainerStatus> {
     let exited = ContainerFilter { state: Some(ContainerState::Exited), ..Default::default() };
     let mut all = runtime.containers(&exited).await.unwrap_or_default();
-    all.retain(|container| container.exit_code != 0 && ROLES.contains(&container.name.as_str()));
+    all.retain(|container| container.exit_code != 0 && Role::from_name(&container.name).is_some());
     all
 }
 

@@ -7,6 +7,7 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::role_arguments;
 use serde_json::{Value, json};
 
+use super::Role;
 use super::manifest_patch::{PROBES, parse_managed};
 use super::manifests::ManifestParams;
 
@@ -19,7 +20,7 @@ const CLUSTER_CIDR: &str = "cluster-cidr";
 type Flags = BTreeMap<String, String>;
 
 /// Adds the annotation to a newly generated pod.
-pub(super) fn record(pod: &mut Value, role: &str, params: &ManifestParams<'_>) {
+pub(super) fn record(pod: &mut Value, role: Role, params: &ManifestParams<'_>) {
     let flags = configured(role, params);
     if !flags.is_empty() {
         annotate(pod, &flags);
@@ -27,8 +28,10 @@ pub(super) fn record(pod: &mut Value, role: &str, params: &ManifestParams<'_>) {
 }
 
 /// Applies the flags whose configuration has changed. Fails if one of them was also edited to another value.
-pub(super) fn update(text: String, role: &str, params: &ManifestParams<'_>) -> Result<String, Failure> {
+pub(super) fn update(text: String, role: Role, params: &ManifestParams<'_>) -> Result<String, Failure> {
     let Some(mut pod) = parse_managed(&text) else { return Ok(text) };
+
+    // A manifest of an earlier release has no record. An invalid one counts as missing, and is written anew.
     let annotation = pod["metadata"]["annotations"][ANNOTATION].as_str().unwrap_or_default();
     let mut recorded: Flags = serde_json::from_str(annotation).unwrap_or_default();
 
@@ -65,15 +68,15 @@ pub(super) fn update(text: String, role: &str, params: &ManifestParams<'_>) -> R
     Ok(serde_saphyr::to_string(&pod)?)
 }
 
-fn configured(role: &str, params: &ManifestParams<'_>) -> Flags {
+fn configured(role: Role, params: &ManifestParams<'_>) -> Flags {
     match role {
-        "kube-apiserver" => Flags::from([
+        Role::ApiServer => Flags::from([
             ("authorization-mode".to_owned(), params.authorization_mode.clone()),
             (SECURE_PORT.to_owned(), params.secure_port.to_string()),
             (SERVICE_CIDR.to_owned(), params.service_cidr.clone()),
         ]),
-        "kube-controller-manager" => Flags::from([(CLUSTER_CIDR.to_owned(), params.cluster_cidr.clone())]),
-        _ => Flags::new(),
+        Role::ControllerManager => Flags::from([(CLUSTER_CIDR.to_owned(), params.cluster_cidr.clone())]),
+        Role::Etcd | Role::Scheduler => Flags::new(),
     }
 }
 
@@ -131,7 +134,7 @@ mod tests {
     use crate::resolve::specs::ControlPlaneArguments;
     use crate::state::membership::ControlPlaneMembership;
 
-    const ROLE: &str = "kube-apiserver";
+    const ROLE: Role = Role::ApiServer;
 
     fn with_mode(mode: &str) -> ManifestParams<'static> {
         ManifestParams { authorization_mode: mode.to_owned(), ..plan("a") }
@@ -150,7 +153,7 @@ mod tests {
             ..with_mode("RBAC")
         };
 
-        for role in [ROLE, "kube-controller-manager"] {
+        for role in [ROLE, Role::ControllerManager] {
             let edit = |params: &ManifestParams<'_>| params.manifest(role).unwrap().replace("100m", "200m");
             let updated = update(edit(&plan("a")), role, &changed).unwrap();
             assert_eq!(parse_managed(&updated), parse_managed(&edit(&changed)));

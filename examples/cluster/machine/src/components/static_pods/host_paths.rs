@@ -42,8 +42,9 @@ fn relocate(pod: &mut Value, old: &Path, new: &Path) {
 
 #[cfg(test)]
 mod tests {
+    use super::super::manifests::ManifestParams;
     use super::super::manifests::tests::plan;
-    use super::super::manifests::{ManifestParams, ROLES};
+    use super::super::{ROLES, Role};
     use super::*;
 
     #[test]
@@ -57,7 +58,7 @@ mod tests {
 
     #[test]
     fn store_path_stays_if_edited_or_not_recorded() {
-        let generated = plan("a").manifest("etcd").unwrap();
+        let generated = plan("a").manifest(Role::Etcd).unwrap();
         let moved = |text| update(text, Path::new("/moved")).unwrap();
 
         assert!(moved(generated.replace("/data/store", "/data2/store")).contains("path: /data2/store"));

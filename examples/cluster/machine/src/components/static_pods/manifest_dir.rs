@@ -15,7 +15,7 @@ use kube_node::adapter::cri::CriRuntime;
 use kube_node::seam::{ContainerFilter, Runtime, SandboxFilter};
 
 use super::manifests::{ETCD_CLIENT_PORT, ETCD_PEER_PORT, ManifestParams, with_build_annotation};
-use super::{PROGRAM, ROLES, generated_flags, host_paths, manifest_patch, proxy_variables, revision};
+use super::{PROGRAM, ROLES, Role, generated_flags, host_paths, manifest_patch, proxy_variables, revision};
 use crate::config;
 use crate::host::local_node::LocalNode;
 use crate::state::last_runtime::LastRuntime;
@@ -25,17 +25,17 @@ const TERMINATION_GRACE_PERIOD: Duration = Duration::from_secs(10);
 
 /// Writes the manifests of these components. An existing manifest, or one that was moved aside, keeps its
 /// manual edits.
-pub(super) fn write(dir: &Path, plan: &ManifestParams<'_>, roles: &[&str]) -> Result<(), Failure> {
+pub(super) fn write(dir: &Path, plan: &ManifestParams<'_>, roles: &[Role]) -> Result<(), Failure> {
     fs::create_dir_all(dir)?;
     update_address(dir, plan.advertise_address)?;
 
-    for role in roles {
+    for &role in roles {
         write_manifest(dir, plan, role)?;
     }
     Ok(())
 }
 
-fn write_manifest(dir: &Path, plan: &ManifestParams<'_>, role: &str) -> Result<(), Failure> {
+fn write_manifest(dir: &Path, plan: &ManifestParams<'_>, role: Role) -> Result<(), Failure> {
     let path = dir.join(format!("{role}.yaml"));
     let aside = dir.join(format!("{role}.yaml.old"));
     if !path.exists() && aside.exists() {
@@ -49,7 +49,9 @@ fn write_manifest(dir: &Path, plan: &ManifestParams<'_>, role: &str) -> Result<(
     };
     let text = match &existing {
         // The manifest is for a standalone etcd, so replace it with one for a cluster member.
-        Some(text) if role == "etcd" && plan.membership.is_some() && !text.contains("--listen-peer-urls") => {
+        Some(text)
+            if role == Role::Etcd && plan.membership.is_some() && !text.contains("--listen-peer-urls") =>
+        {
             fs::write(dir.join("etcd-alone.yaml.old"), text)?;
             plan.manifest(role)?
         }
@@ -72,7 +74,7 @@ fn write_manifest(dir: &Path, plan: &ManifestParams<'_>, role: &str) -> Result<(
 }
 
 /// Brings a manifest up to date with this start's binary and configuration.
-fn apply_config(text: &str, plan: &ManifestParams<'_>, role: &str) -> Result<String, Failure> {
+fn apply_config(text: &str, plan: &ManifestParams<'_>, role: Role) -> Result<String, Failure> {
     let mut text = with_build_annotation(text, &revision::compute(plan.data_dir, role, plan.program));
 
     // Switch `--initial-cluster-state` away from `new`, or an etcd member that lost its data would bootstrap a
@@ -136,7 +138,7 @@ fn advertised_address(etcd_manifest: &str) -> Option<IpAddr> {
     Some(address.ip())
 }
 
-pub(super) fn put(dir: &Path, role: &str, text: &str) -> Result<(), Failure> {
+pub(super) fn put(dir: &Path, role: Role, text: &str) -> Result<(), Failure> {
     replace_atomically(dir, &format!("{role}.yaml"), text)
 }
 
@@ -146,22 +148,22 @@ fn replace_atomically(dir: &Path, name: &str, text: &str) -> Result<(), Failure>
 }
 
 /// Returns the components whose manifest an earlier start has written. A user's own can have the same name.
-pub(crate) fn generated_roles(dir: &Path) -> Vec<&'static str> {
-    ROLES.into_iter().filter(|role| is_generated(dir, role)).collect()
+pub(crate) fn generated_roles(dir: &Path) -> Vec<Role> {
+    ROLES.into_iter().filter(|&role| is_generated(dir, role)).collect()
 }
 
-fn is_generated(dir: &Path, role: &str) -> bool {
+fn is_generated(dir: &Path, role: Role) -> bool {
     fs::read_to_string(dir.join(format!("{role}.yaml"))).is_ok_and(|text| text.contains(PROGRAM))
 }
 
 /// Stops these components' static pods from an earlier start, and moves their manifests aside. Returns
 /// whether there were any manifests.
-pub(crate) async fn stop(node: &LocalNode, components: &[&str]) -> Result<bool, Failure> {
+pub(crate) async fn stop(node: &LocalNode, components: &[Role]) -> Result<bool, Failure> {
     let dir = node.manifests();
     let mut roles = Vec::new();
 
     // The components are listed in dependency order, so each one stops before those that it depends on.
-    for role in components.iter().rev() {
+    for &role in components.iter().rev() {
         let path = dir.join(format!("{role}.yaml"));
         if path.exists() {
             fs::rename(&path, dir.join(format!("{role}.yaml.old")))?;
@@ -194,11 +196,11 @@ async fn open_last_runtime(node: &LocalNode) -> Result<Box<dyn Runtime>, Failure
 }
 
 /// Stops and removes this component's pod in `kube-system`, if there is one, even if the node had a different name.
-async fn stop_pod(runtime: &dyn Runtime, role: &str, node: &str) -> Result<(), Failure> {
+async fn stop_pod(runtime: &dyn Runtime, role: Role, node: &str) -> Result<(), Failure> {
     for sandbox in runtime.sandboxes(&SandboxFilter::default()).await? {
         // A static pod's name ends in that of its node. Under another node name, the annotation shows that it is ours.
         let is_component_pod = sandbox.pod.name == format!("{role}-{node}")
-            || (sandbox.pod.name.starts_with(role) && sandbox.annotations.contains_key(PROGRAM));
+            || (sandbox.pod.name.starts_with(role.name()) && sandbox.annotations.contains_key(PROGRAM));
         if sandbox.pod.namespace != "kube-system" || !is_component_pod {
             continue;
         }
@@ -244,9 +246,9 @@ mod tests {
     #[test]
     fn user_manifest_with_name_of_component_is_not_generated() {
         let dir = tempfile::tempdir().unwrap();
-        write(dir.path(), &plan("a"), &["kube-scheduler"]).unwrap();
+        write(dir.path(), &plan("a"), &[Role::Scheduler]).unwrap();
         fs::write(dir.path().join("etcd.yaml"), "kind: Pod").unwrap();
-        assert_eq!(generated_roles(dir.path()), ["kube-scheduler"]);
+        assert_eq!(generated_roles(dir.path()), [Role::Scheduler]);
     }
 
     #[test]

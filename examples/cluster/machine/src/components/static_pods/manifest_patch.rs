@@ -14,6 +14,7 @@ use kube_cluster_programs::{demo_image, role_arguments as role};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::Role;
 use crate::resolve::specs::{ControlPlaneArguments, MetricsSpec};
 
 pub(super) const PROBES: [&str; 3] = ["livenessProbe", "readinessProbe", "startupProbe"];
@@ -26,7 +27,7 @@ const KUBERNETES_DIR: &str = "/etc/kubernetes";
 /// The flags and mounts to add to one component's manifest.
 #[derive(Clone, Debug)]
 pub(crate) struct ManifestPatch {
-    role: &'static str,
+    role: Role,
     arguments: Vec<String>,
     /// The host paths to mount, each with whether it is writable.
     mounts: BTreeMap<PathBuf, bool>,
@@ -54,31 +55,42 @@ pub(crate) fn manifest_patches(arguments: &ControlPlaneArguments) -> Vec<Manifes
     }
 
     let mut patches = vec![
-        ManifestPatch { role: "etcd", arguments: etcd, mounts: BTreeMap::new() },
-        ManifestPatch::new(&API_SERVER, api_server, &options.kube_apiserver_arg),
+        ManifestPatch { role: Role::Etcd, arguments: etcd, mounts: BTreeMap::new() },
+        ManifestPatch::new(Role::ApiServer, &API_SERVER, api_server, &options.kube_apiserver_arg),
         ManifestPatch::new(
+            Role::ControllerManager,
             &CONTROLLER_MANAGER,
             options.kube_controller_manager_arg.clone(),
             &options.kube_controller_manager_arg,
         ),
-        ManifestPatch::new(&SCHEDULER, options.kube_scheduler_arg.clone(), &options.kube_scheduler_arg),
+        ManifestPatch::new(
+            Role::Scheduler,
+            &SCHEDULER,
+            options.kube_scheduler_arg.clone(),
+            &options.kube_scheduler_arg,
+        ),
     ];
 
     let metrics = MetricsSpec::new(options);
     let log = LogFlags::active().unwrap_or_default();
     for patch in &mut patches {
         patch.add_metrics_address(&metrics);
-        patch.arguments.extend(log.arguments_for(patch.role));
+        patch.arguments.extend(log.arguments_for(patch.role.name()));
     }
     patches
 }
 
 impl ManifestPatch {
     /// Builds a patch that adds `arguments`, and mounts the files that `host_arguments` name.
-    fn new(role: &ComponentFlagSet, mut arguments: Vec<String>, host_arguments: &[String]) -> Self {
+    fn new(
+        role: Role,
+        flags: &ComponentFlagSet,
+        mut arguments: Vec<String>,
+        host_arguments: &[String],
+    ) -> Self {
         let mut mounts = BTreeMap::new();
         for argument in host_arguments {
-            let Some(file) = role.file(argument) else { continue };
+            let Some(file) = flags.file(argument) else { continue };
 
             let is_writable = mounts.entry(mount_point(file).to_owned()).or_insert(false);
             if role::name(argument) == "audit-log-path" {
@@ -87,21 +99,21 @@ impl ManifestPatch {
         }
 
         arguments.retain(|argument| !argument.is_empty());
-        Self { role: role.name, arguments, mounts }
+        Self { role, arguments, mounts }
     }
 
     /// Whether the patch replaces this flag of the component.
-    pub(super) fn overrides(&self, component: &str, flag: &str) -> bool {
+    pub(super) fn overrides(&self, component: Role, flag: &str) -> bool {
         self.role == component && role::overrides(&self.arguments, flag)
     }
 
     /// Adds the flag for the component's metrics address, unless that is the default or the user has set the flag.
     fn add_metrics_address(&mut self, metrics: &MetricsSpec) {
         let argument = match self.role {
-            "etcd" => metrics.etcd.map(|address| format!("--listen-metrics-urls=http://{address}")),
-            "kube-controller-manager" => bind_address_argument(metrics.controller_manager),
-            "kube-scheduler" => bind_address_argument(metrics.scheduler),
-            _ => None,
+            Role::Etcd => metrics.etcd.map(|address| format!("--listen-metrics-urls=http://{address}")),
+            Role::ApiServer => None,
+            Role::ControllerManager => bind_address_argument(metrics.controller_manager),
+            Role::Scheduler => bind_address_argument(metrics.scheduler),
         };
 
         if let Some(argument) = argument
@@ -135,7 +147,7 @@ impl ManifestPatch {
 
         // Add an unlimited startup probe, so that the API server waits while etcd has no quorum instead of
         // entering CrashLoopBackOff.
-        if self.role == API_SERVER.name
+        if self.role == Role::ApiServer
             && container["startupProbe"].is_null()
             && container["livenessProbe"].is_object()
         {
@@ -201,7 +213,7 @@ fn probe_host(arguments: &[String]) -> Value {
 
 /// Applies the component's patch to its manifest. A manifest that is already patched, is invalid, or uses
 /// another image is returned unchanged.
-pub(crate) fn patch_manifest(text: String, role: &str, patches: &[ManifestPatch]) -> Result<String, Failure> {
+pub(crate) fn patch_manifest(text: String, role: Role, patches: &[ManifestPatch]) -> Result<String, Failure> {
     let Some(patch) = patches.iter().find(|patch| patch.role == role) else { return Ok(text) };
     let Some(mut pod) = parse_managed(&text) else { return Ok(text) };
 

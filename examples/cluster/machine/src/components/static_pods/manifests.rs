@@ -9,7 +9,7 @@ use kube_cluster_programs::scheduler;
 use serde_json::{Value, json};
 
 use super::manifest_patch::ManifestPatch;
-use super::{generated_flags, host_paths, proxy_variables};
+use super::{Role, generated_flags, host_paths, proxy_variables};
 use crate::resolve::specs::CONTROLLER_MANAGER_PORT;
 use crate::state::membership::ControlPlaneMembership;
 
@@ -22,8 +22,6 @@ const SYSTEM_NODE_CRITICAL_PRIORITY: i32 = 2_000_001_000;
 
 /// The annotation that identifies the binary's build, so that an upgrade replaces the static pods.
 pub(crate) const PROGRAM: &str = "cluster.local/program";
-/// The control plane components, in dependency order.
-pub(crate) const ROLES: [&str; 4] = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 
 /// The PKI directory inside the containers.
 const PKI: &str = "/etc/kubernetes/pki";
@@ -60,19 +58,22 @@ struct HostPathMount<'a> {
 
 impl ManifestParams<'_> {
     /// Renders a component's manifest as YAML.
-    pub(super) fn manifest(&self, role: &str) -> Result<String, Failure> {
+    pub(super) fn manifest(&self, role: Role) -> Result<String, Failure> {
         let mut pod = match role {
-            "etcd" => self.etcd(),
-            "kube-apiserver" => self.api_server(),
-            "kube-controller-manager" => self.controller_manager(),
-            _ => self.scheduler(),
+            Role::Etcd => self.etcd(),
+            Role::ApiServer => self.api_server(),
+            Role::ControllerManager => self.controller_manager(),
+            Role::Scheduler => self.scheduler(),
         };
         generated_flags::record(&mut pod, role, self);
         host_paths::record(&mut pod, self.data_dir);
         Ok(serde_saphyr::to_string(&pod)?)
     }
 
-    fn pod(&self, name: &str, flags: Vec<String>, mounts: &[HostPathMount<'_>], probes: Probes) -> Value {
+    /// Builds the pod as JSON, because the functions that complete it also update manually edited manifests, of
+    /// which a typed `Pod` would drop unknown fields.
+    fn pod(&self, role: Role, flags: Vec<String>, mounts: &[HostPathMount<'_>], probes: Probes) -> Value {
+        let name = role.name();
         let command: Vec<String> = std::iter::once(name.to_owned()).chain(flags).collect();
         let volume_mounts: Vec<Value> = mounts.iter().map(HostPathMount::volume_mount).collect();
         let volumes: Vec<Value> = mounts.iter().map(|mount| mount.volume(self.data_dir)).collect();
@@ -137,7 +138,7 @@ impl ManifestParams<'_> {
             HostPathMount { name: "etcd-socket", from: "etcd", to: SOCKET_DIR, read_only: false },
         ];
         let probes = Probes { scheme: "HTTP", port: ETCD_METRICS_PORT, liveness_path: "/livez" };
-        let mut pod = self.pod("etcd", flags, &mounts, probes);
+        let mut pod = self.pod(Role::Etcd, flags, &mounts, probes);
 
         // Set the `ETCDCTL_*` variables, so that `etcdctl` needs no flags.
         if let Some(env) = pod["spec"]["containers"][0]["env"].as_array_mut() {
@@ -185,7 +186,7 @@ impl ManifestParams<'_> {
             HostPathMount { name: "etcd-socket", from: "etcd", to: SOCKET_DIR, read_only: false },
         ];
         let probes = Probes { scheme: "HTTPS", port: self.secure_port, liveness_path: "/livez" };
-        let mut pod = self.pod("kube-apiserver", flags, &mounts, probes);
+        let mut pod = self.pod(Role::ApiServer, flags, &mounts, probes);
 
         proxy_variables::set(&mut pod, self);
         pod
@@ -218,7 +219,7 @@ impl ManifestParams<'_> {
             },
         ];
         let probes = Probes { scheme: "HTTPS", port: CONTROLLER_MANAGER_PORT, liveness_path: "/healthz" };
-        self.pod("kube-controller-manager", flags, &mounts, probes)
+        self.pod(Role::ControllerManager, flags, &mounts, probes)
     }
 
     fn scheduler(&self) -> Value {
@@ -239,7 +240,7 @@ impl ManifestParams<'_> {
             read_only: true,
         }];
         let probes = Probes { scheme: "HTTPS", port: scheduler::PORT, liveness_path: "/livez" };
-        self.pod("kube-scheduler", flags, &mounts, probes)
+        self.pod(Role::Scheduler, flags, &mounts, probes)
     }
 }
 
@@ -300,6 +301,7 @@ pub(super) fn with_build_annotation(text: &str, program: &str) -> String {
 pub(crate) mod tests {
     use k8s_openapi::api::core::v1::Pod;
 
+    use super::super::ROLES;
     use super::*;
 
     pub(crate) fn plan(program: &str) -> ManifestParams<'_> {
@@ -324,9 +326,12 @@ pub(crate) mod tests {
             let text = plan("abc").manifest(role).expect("a manifest");
             let pod: Pod = serde_saphyr::from_str(&text).expect(&text);
             let labels = pod.metadata.labels.expect("labels");
-            assert_eq!((labels["component"].as_str(), labels["tier"].as_str()), (role, "control-plane"));
+            assert_eq!(
+                (labels["component"].as_str(), labels["tier"].as_str()),
+                (role.name(), "control-plane")
+            );
             let spec = pod.spec.expect("a spec");
-            assert_eq!(spec.containers[0].command.as_ref().expect("a command")[0], role);
+            assert_eq!(spec.containers[0].command.as_ref().expect("a command")[0], role.name());
             let mounts = spec.containers[0].volume_mounts.iter().flatten().map(|mount| &mount.name);
             assert!(mounts.eq(spec.volumes.iter().flatten().map(|volume| &volume.name)), "{text}");
             assert!(text.contains(&format!("    {PROGRAM}: abc\n")), "{text}");

@@ -14,6 +14,7 @@ mod manifest_patch;
 mod manifests;
 mod proxy_variables;
 mod revision;
+mod role;
 #[cfg(test)]
 mod tests;
 
@@ -43,8 +44,9 @@ use manifests::ManifestParams;
 
 pub(crate) use admin::client as admin_client;
 pub(crate) use manifest_dir::{generated_roles, stop};
-pub(crate) use manifests::{PROGRAM, ROLES};
+pub(crate) use manifests::PROGRAM;
 pub(crate) use revision::refresh;
+pub(crate) use role::{ROLES, Role};
 
 /// How long to wait for the control plane to respond. A slow machine needs half a minute.
 const TIMEOUT: Duration = Duration::from_secs(180);
@@ -98,9 +100,10 @@ async fn start_at_address(
     let control_plane = ControlPlaneHandle { assembly, pki: pki::open(&spec.node.data_dir)? };
 
     let node = start_node(spec, &control_plane, node_spec, health, forwarding, progress).await?;
+    let roles = ROLES.map(Role::name).join(", ");
     progress.ready(
         "control plane",
-        &format!("{} as static pods of {host}, from {}", ROLES.join(", "), spec.node.manifests().display()),
+        &format!("{roles} as static pods of {host}, from {}", spec.node.manifests().display()),
     );
 
     node::wait_for_network(node_spec, &node, progress).await?;
@@ -211,7 +214,7 @@ async fn join_etcd_cluster(
         members.add().await?;
     }
 
-    manifest_dir::write(&dir, plan, &["etcd"])?;
+    manifest_dir::write(&dir, plan, &[Role::Etcd])?;
     members.promote().await?;
 
     let mut membership = membership.clone();

@@ -3,6 +3,7 @@
 use kube_cluster_compose::Failure;
 use serde_json::{Value, json};
 
+use super::Role;
 use super::manifest_patch::parse_managed;
 use super::manifests::ManifestParams;
 use crate::state::keys::short_hash;
@@ -23,8 +24,8 @@ pub(super) fn set(pod: &mut Value, params: &ManifestParams<'_>) {
 }
 
 /// Applies changed variables. Those of an earlier release have no record, and count as edited if they differ.
-pub(super) fn update(text: String, role: &str, params: &ManifestParams<'_>) -> Result<String, Failure> {
-    if role != "kube-apiserver" {
+pub(super) fn update(text: String, role: Role, params: &ManifestParams<'_>) -> Result<String, Failure> {
+    if role != Role::ApiServer {
         return Ok(text);
     }
     let Some(mut pod) = parse_managed(&text) else { return Ok(text) };
@@ -73,7 +74,7 @@ mod tests {
     use super::super::manifests::tests::plan;
     use super::*;
 
-    const ROLE: &str = "kube-apiserver";
+    const ROLE: Role = Role::ApiServer;
 
     fn with_proxy(host: &str, no_proxy: &str) -> ManifestParams<'static> {
         let proxy_variables =

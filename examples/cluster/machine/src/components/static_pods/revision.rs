@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use super::manifest_dir::put;
 use super::manifests::with_build_annotation;
-use super::{PROGRAM, ROLES};
+use super::{PROGRAM, ROLES, Role};
 use crate::components::control_plane::version;
 use crate::state::keys::short_hash;
 
@@ -28,7 +28,7 @@ struct Manifest {
 
 /// Computes the annotation that restarts a static pod on a change: the binary's ID `program`, plus a digest
 /// of the component's input files if it has any.
-pub(super) fn compute(data_dir: &Path, role: &str, program: &str) -> String {
+pub(super) fn compute(data_dir: &Path, role: Role, program: &str) -> String {
     let mut bytes = Vec::new();
     for file in input_files(role) {
         // A missing file counts as empty, so the revision changes once it appears.
@@ -79,17 +79,17 @@ fn is_ready_at(pod: &DynamicObject, revision: &str) -> bool {
 }
 
 /// Returns the files that a component reads only at startup, relative to the data directory.
-fn input_files(role: &str) -> &'static [&'static str] {
+fn input_files(role: Role) -> &'static [&'static str] {
     match role {
-        "kube-apiserver" => &["pki/ca.crt", "pki/sa.key", version::FILE],
-        "kube-controller-manager" => &["pki/ca.crt", "controller-manager.kubeconfig", version::FILE],
-        "kube-scheduler" => &["scheduler.kubeconfig", version::FILE],
-        _ => &[],
+        Role::Etcd => &[],
+        Role::ApiServer => &["pki/ca.crt", "pki/sa.key", version::FILE],
+        Role::ControllerManager => &["pki/ca.crt", "controller-manager.kubeconfig", version::FILE],
+        Role::Scheduler => &["scheduler.kubeconfig", version::FILE],
     }
 }
 
 /// Reads a component's manifest. Returns `None` if it is missing, or has no revision annotation.
-fn read(data_dir: &Path, role: &str) -> Option<Manifest> {
+fn read(data_dir: &Path, role: Role) -> Option<Manifest> {
     let text = std::fs::read_to_string(data_dir.join("manifests").join(format!("{role}.yaml"))).ok()?;
     let (_, rest) = text.split_once(&format!("{PROGRAM}: "))?;
     let revision = rest.lines().next()?.trim().to_owned();

@@ -3,7 +3,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::manifest_patch::{manifest_patches, patch_manifest};
-use super::{ROLES, manifest_dir, manifest_params};
+use super::{ROLES, Role, manifest_dir, manifest_params};
 use crate::config::{BuiltinComponent, MachineConfig, StoreChoice};
 use crate::host::local_node::LocalNode;
 use crate::resolve::settings::SettingSources;
@@ -42,11 +42,11 @@ fn rewritten_manifest_is_saved_with_its_comments() {
     let dir = tempfile::tempdir().unwrap();
     let read = |name| std::fs::read_to_string(dir.path().join(name)).unwrap();
     let mut params = super::manifests::tests::plan("a");
-    let commented = format!("# mine\n{}", params.manifest("etcd").unwrap());
-    manifest_dir::put(dir.path(), "etcd", &commented).unwrap();
+    let commented = format!("# mine\n{}", params.manifest(Role::Etcd).unwrap());
+    manifest_dir::put(dir.path(), Role::Etcd, &commented).unwrap();
 
     params.data_dir = Path::new("/moved");
-    manifest_dir::write(dir.path(), &params, &["etcd"]).unwrap();
+    manifest_dir::write(dir.path(), &params, &[Role::Etcd]).unwrap();
     assert!(read("etcd.yaml").contains("path: /moved/store"));
     assert_eq!(read("etcd-commented.yaml.old"), commented);
 }
@@ -64,7 +64,7 @@ fn manifest_patch_tracks_options_and_keeps_manual_edits() {
     let with = |text: &str, machine: &MachineConfig| {
         patch_manifest(
             text.to_owned(),
-            "kube-apiserver",
+            Role::ApiServer,
             &manifest_patches(&ControlPlaneArguments::new(machine)),
         )
         .unwrap()

@@ -15,6 +15,7 @@ use kube_cluster_programs::etcd_member::MAX_REQUEST_BYTES;
 use kube_cluster_programs::progress::Progress;
 use kube_store::{Config, EmbeddedStore, MemoryStore, Store};
 
+use super::identity::cluster::ClusterLifetime;
 use crate::config::StoreChoice;
 use crate::config::store_spec::StoreSpec;
 use crate::state::store::{check, refuse_unfinished_restore};
@@ -28,8 +29,7 @@ pub(crate) struct OpenedStore {
     /// The store behind the caller's wrappers, for the API server.
     pub(crate) wrapped: Arc<dyn Store>,
     pub(crate) release: StoreRelease,
-    /// Whether the next start may find it empty.
-    pub(crate) is_ephemeral: bool,
+    pub(crate) lifetime: ClusterLifetime,
 }
 
 pub(crate) async fn open(spec: &StoreSpec, progress: &mut Progress) -> Result<OpenedStore, Failure> {
@@ -46,7 +46,7 @@ pub(crate) async fn open(spec: &StoreSpec, progress: &mut Progress) -> Result<Op
     let release = StoreRelease::new(inner);
     let inner = release.store();
     let wrapped = spec.wrappers.apply(inner.clone());
-    Ok(OpenedStore { inner, wrapped, release, is_ephemeral: false })
+    Ok(OpenedStore { inner, wrapped, release, lifetime: ClusterLifetime::Lasting })
 }
 
 /// Opens the configured kind of store, and returns it with a description for its status line.

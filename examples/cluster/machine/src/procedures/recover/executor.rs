@@ -10,10 +10,11 @@ use kube_cluster_compose::Failure;
 use kube_store::raft::force_new_cluster;
 
 use super::plan::RecoverStep;
+use crate::components::admin_client;
 use crate::components::bootstrap::epochs;
 use crate::components::certificates::renew_kubeconfigs;
 use crate::components::ha::retry;
-use crate::components::{admin_client, static_pods};
+use crate::components::static_pods::{self, Role};
 use crate::config::MachineConfig;
 use crate::host::local_node::LocalNode;
 use crate::procedures::backup;
@@ -36,9 +37,9 @@ impl RecoverExecutor {
         let dir = &self.machine.data_dir;
 
         match step {
-            RecoverStep::StopEtcd => stop_static_pods(machine, &["etcd"]).await?,
+            RecoverStep::StopEtcd => stop_static_pods(machine, &[Role::Etcd]).await?,
             RecoverStep::RemoveEtcdManifest => {
-                Manifest::of(machine, "etcd").set_aside()?;
+                Manifest::of(machine, Role::Etcd).set_aside()?;
                 // The store can be opened only once the kubelet has stopped etcd.
                 drop(retry(|| store::open(dir)).await?);
             }
@@ -57,7 +58,7 @@ impl RecoverExecutor {
                     "hand out admin.kubeconfig again: earlier copies would also trust the removed machines",
                 );
             }
-            RecoverStep::RestoreEtcdManifest => Manifest::of(machine, "etcd").restore()?,
+            RecoverStep::RestoreEtcdManifest => Manifest::of(machine, Role::Etcd).restore()?,
             RecoverStep::WaitForApiServer => {
                 retry(|| check_api_server_ready(dir)).await?;
                 reporter.say("the API server is ready");
@@ -78,7 +79,7 @@ impl RecoverExecutor {
             return;
         }
 
-        if let Err(error) = Manifest::of(&self.machine, "etcd").restore() {
+        if let Err(error) = Manifest::of(&self.machine, Role::Etcd).restore() {
             tracing::warn!(%error, "failed to put etcd's manifest back, so the kubelet does not restart etcd");
         }
     }
@@ -137,8 +138,8 @@ async fn check_api_server_ready(dir: &Path) -> Result<(), Failure> {
 
 /// Stops these components' static pods while no kubelet is running, including pods whose manifests an
 /// interrupted call had only moved aside.
-pub(crate) async fn stop_static_pods(machine: &MachineConfig, roles: &[&str]) -> Result<(), Failure> {
-    for role in roles {
+pub(crate) async fn stop_static_pods(machine: &MachineConfig, roles: &[Role]) -> Result<(), Failure> {
+    for &role in roles {
         Manifest::of(machine, role).restore()?;
     }
     static_pods::stop(&LocalNode::detect(machine), roles).await?;
@@ -154,7 +155,7 @@ struct Manifest {
 }
 
 impl Manifest {
-    fn of(machine: &MachineConfig, role: &str) -> Self {
+    fn of(machine: &MachineConfig, role: Role) -> Self {
         let dir = machine.manifests();
         Self { active: dir.join(format!("{role}.yaml")), aside: dir.join(format!("{role}.yaml.old")) }
     }

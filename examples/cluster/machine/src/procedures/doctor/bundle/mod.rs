@@ -70,7 +70,7 @@ pub(super) async fn write(machine: &MachineConfig, doctor: String, file: &Path) 
         logs.push(BundleFile::new("logs/cluster.log", journal));
     }
     for role in ROLES {
-        logs.extend(component_logs(machine, role));
+        logs.extend(component_logs(machine, role.name()));
     }
 
     learn_local_secrets(machine, &mut redactor);

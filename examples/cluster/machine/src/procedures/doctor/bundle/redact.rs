@@ -85,13 +85,13 @@ fn takes_component_argument(flag: &str) -> bool {
 
 /// Returns the arguments of a command line, with only the values of public settings.
 pub(super) fn command_line(redactor: &mut Redactor, words: &[String]) -> String {
-    // The flag to which the next value belongs, or an empty string if there is none.
-    let mut flag = "";
+    // The flag or subcommand to which the next value belongs.
+    let mut flag: Option<&str> = None;
     let mut shown = Vec::new();
 
     for word in words.iter().skip(1) {
         // A component's argument may start with `--` too, and is still a value.
-        if !takes_component_argument(flag)
+        if !flag.is_some_and(takes_component_argument)
             && let Some(option) = word.strip_prefix("--")
         {
             let (name, value) = match option.split_once('=') {
@@ -99,23 +99,33 @@ pub(super) fn command_line(redactor: &mut Redactor, words: &[String]) -> String 
                 None => (option, None),
             };
             if !name.is_empty() {
-                flag = name;
+                flag = Some(name);
                 shown.push(format!("--{name}"));
             }
             if let Some(value) = value {
-                shown.push(setting(redactor, flag, value));
-                flag = "";
+                shown.push(argument(redactor, flag, value));
+                flag = None;
             }
         } else if word == "join" && shown.is_empty() {
-            flag = "join";
+            flag = Some("join");
             shown.push(word.clone());
         } else {
-            shown.push(setting(redactor, flag, word));
-            flag = "";
+            shown.push(argument(redactor, flag, word));
+            flag = None;
         }
     }
 
     shown.join(" ")
+}
+
+/// Returns a value of the command line if it is public. One without a flag never is.
+fn argument(redactor: &mut Redactor, flag: Option<&str>, value: &str) -> String {
+    if let Some(flag) = flag {
+        return setting(redactor, flag, value);
+    }
+
+    redactor.learn_from(value);
+    REDACTED.to_owned()
 }
 
 #[cfg(test)]
