@@ -7,10 +7,31 @@ use clap::{Arg, Command};
 /// A flag and its value, as they appeared on the command line.
 #[derive(Debug)]
 struct RawFlag {
-    /// The merge key: flags with equal keys replace each other. It is the flag's name, plus the component's
-    /// flag name for `--COMPONENT-arg`.
-    key: String,
+    /// The flag's long name, or the whole word if it is no known flag.
+    name: String,
+    /// The value, whether it is written as `--NAME VALUE` or as `--NAME=VALUE`.
+    value: Option<String>,
+    /// The one or two words that spell the flag.
     args: Vec<String>,
+}
+
+impl RawFlag {
+    /// Returns the merge key: flags with equal keys replace each other.
+    fn key(&self) -> String {
+        if !self.name.ends_with("-arg") {
+            return self.name.clone();
+        }
+
+        // Each flag of a component is replaced on its own, so that changing one keeps the others.
+        let value = self.value.as_deref().unwrap_or_default();
+        let component_flag = before_equals_sign(value).trim_start_matches('-');
+        format!("{}={component_flag}", self.name)
+    }
+
+    /// Whether this is a `--NAME` flag, as opposed to a short flag or a positional argument.
+    fn is_long(&self) -> bool {
+        self.args.first().is_some_and(|word| word.starts_with("--"))
+    }
 }
 
 #[derive(Debug, Default, PartialEq)]
@@ -27,7 +48,7 @@ pub(super) fn merge(command: &Command, installed_args: &[String], new_args: &[St
 
     let mut merged = MergedFlags::default();
     for flag in split_flags(command, installed_args) {
-        let is_set_again = new_flags.iter().any(|new| new.key == flag.key);
+        let is_set_again = new_flags.iter().any(|new| new.key() == flag.key());
         let is_repeated = new_flags.iter().any(|new| new.args == flag.args);
         if !is_set_again {
             merged.kept.extend(flag.args);
@@ -46,7 +67,7 @@ pub(crate) fn select_flags(
 ) -> Vec<String> {
     split_flags(command, args)
         .into_iter()
-        .filter(|flag| flag.args[0].starts_with("--") && predicate(&flag.key))
+        .filter(|flag| flag.is_long() && predicate(&flag.key()))
         .flat_map(|flag| flag.args)
         .collect()
 }
@@ -65,11 +86,13 @@ pub(super) fn with_absolute_paths(command: &Command, new_args: &[String], cwd: &
 
 /// Returns a flag as one `--NAME=VALUE` with absolute paths, or `None` if it is to stay as it is.
 fn absolute_form(command: &Command, flag: &RawFlag, cwd: &Path) -> Option<String> {
-    let arg = find_arg(command, before_equals_sign(&flag.key))?;
-    let value = flag_value(&flag.args)?;
+    let arg = find_arg(command, &flag.name)?;
+    let value = flag.value.as_deref()?;
 
-    match arg.get_value_names()?.first()?.as_str() {
-        "FILE" | "DIR" => Some(format!("--{}={}", flag.key, cwd.join(value).display())),
+    // The placeholder that `--help` shows for the value tells whether it is a path, or may contain one.
+    let placeholder = arg.get_value_names()?.first()?;
+    match placeholder.as_str() {
+        "FILE" | "DIR" => Some(format!("--{}={}", flag.name, cwd.join(value).display())),
         "NAME=VALUE" => parse_component_flag(command, arg, &flag.args),
         _ => None,
     }
@@ -93,22 +116,17 @@ fn split_flags(command: &Command, args: &[String]) -> Vec<RawFlag> {
         let arg = find_arg(command, before_equals_sign(word.trim_start_matches('-')));
 
         let mut args = vec![word.clone()];
-        if !word.contains('=')
+        let mut value = word.split_once('=').map(|(_, value)| value.to_owned());
+        if value.is_none()
             && arg.is_some_and(takes_separate_value)
-            && let Some(value) = words.next()
+            && let Some(next) = words.next()
         {
-            args.push(value.clone());
+            args.push(next.clone());
+            value = Some(next.clone());
         }
 
-        // Each flag of a component is replaced on its own, so that changing one keeps the others.
-        let name = arg.and_then(Arg::get_long).unwrap_or(word);
-        let key = if name.ends_with("-arg") {
-            let value = flag_value(&args).unwrap_or_default();
-            format!("{name}={}", before_equals_sign(&value).trim_start_matches('-'))
-        } else {
-            name.to_owned()
-        };
-        flags.push(RawFlag { key, args });
+        let name = arg.and_then(Arg::get_long).unwrap_or(word).to_owned();
+        flags.push(RawFlag { name, value, args });
     }
     flags
 }
@@ -122,11 +140,6 @@ fn find_arg<'c>(command: &'c Command, name: &str) -> Option<&'c Arg> {
 
 fn takes_separate_value(arg: &Arg) -> bool {
     arg.get_action().takes_values() && !arg.is_require_equals_set()
-}
-
-/// Returns the value of a flag that is written as `--NAME VALUE` or as `--NAME=VALUE`.
-fn flag_value(args: &[String]) -> Option<String> {
-    args.join("=").split_once('=').map(|(_, value)| value.to_owned())
 }
 
 fn before_equals_sign(text: &str) -> &str {

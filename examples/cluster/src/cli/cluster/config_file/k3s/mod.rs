@@ -51,6 +51,5 @@ pub(super) fn advice_for_any_value(key: &str) -> Option<&'static str> {
 }
 
 fn lookup(pattern: &str) -> Option<&'static str> {
-    let row = KEYS.iter().find(|(patterns, _)| patterns.split(' ').any(|known| known == pattern));
-    row.map(|(_, advice)| *advice)
+    KEYS.iter().find(|row| row.patterns.contains(&pattern)).map(|row| row.advice)
 }

@@ -13,7 +13,7 @@ fn is_flag(root: &clap::Command, key: &str) -> bool {
 fn k3s_advice_names_existing_keys_and_commands() {
     let root = Command::command();
 
-    for quoted in KEYS.iter().flat_map(|(_, advice)| advice.split('`').skip(1).step_by(2)) {
+    for quoted in KEYS.iter().flat_map(|row| row.advice.split('`').skip(1).step_by(2)) {
         if let Some((key, _)) = quoted.split_once(": ") {
             assert!(is_flag(&root, key), "{quoted}");
         } else if let Some(words) = quoted.strip_prefix("cluster ") {
@@ -27,7 +27,7 @@ fn k3s_table_has_no_unreachable_row() {
     let root = Command::command();
     let mut seen = std::collections::BTreeSet::new();
 
-    for pattern in KEYS.iter().flat_map(|(patterns, _)| patterns.split(' ')) {
+    for &pattern in KEYS.iter().flat_map(|row| row.patterns) {
         assert!(seen.insert(pattern) && !is_flag(&root, pattern), "{pattern}");
     }
 }
