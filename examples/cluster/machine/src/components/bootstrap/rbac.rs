@@ -1,12 +1,15 @@
 //! Publishes `cluster-info`, and the RBAC roles that machines need before and after they join.
 
 use k8s_openapi::api::core::v1::ConfigMap;
-use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding, Role, RoleBinding};
+use k8s_openapi::api::rbac::v1::{
+    ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef, Subject,
+};
 use kube::Client;
+use kube::api::ObjectMeta;
 use kube_cluster_compose::Failure;
 use kube_cluster_compose::objects::{self, apply};
 use kube_node::internal::ClusterInfo;
-use serde_json::{Value, json};
+use serde_json::to_value;
 
 use crate::components::control_plane::{ControlPlaneHandle, api_server_names};
 use crate::components::ha;
@@ -15,8 +18,9 @@ use crate::state::membership::ControlPlaneMembership;
 use crate::state::rollout;
 use crate::state::shared_keys::SharedKeys;
 
+const CORE_GROUP: &str = "";
+const CERTIFICATES_GROUP: &str = "certificates.k8s.io";
 const RBAC_GROUP: &str = "rbac.authorization.k8s.io";
-const RBAC_VERSION: &str = "rbac.authorization.k8s.io/v1";
 /// The group of users that authenticate with a join bootstrap token.
 pub(crate) const BOOTSTRAPPERS: &str = "system:bootstrappers:kubeadm:default-node-token";
 const NODES: &str = "system:nodes";
@@ -77,18 +81,18 @@ pub(crate) async fn allow_joining(
 
 /// Lets a joining control plane node read the Lease that it compares with its store.
 pub(crate) async fn allow_store_check(client: &Client) -> Result<(), Failure> {
-    let rule = get_rule("coordination.k8s.io", "leases", ha::LEASE);
+    let rule = object_rule("get", "coordination.k8s.io", "leases", ha::LEASE);
     apply_role(client, "kube-system", "cluster:store-check", rule, &[group(BOOTSTRAPPERS)]).await
 }
 
 /// Publishes the API server's address and CA in the anonymously readable `cluster-info` ConfigMap.
 pub(crate) async fn publish_cluster_info(client: &Client, info: &ClusterInfo) -> Result<(), Failure> {
-    let map = json!({
-        "apiVersion": "v1",
-        "kind": "ConfigMap",
-        "metadata": {"name": "cluster-info", "namespace": "kube-public"},
-        "data": info.to_data(),
-    });
+    let map = ConfigMap {
+        metadata: namespaced_metadata("kube-public", "cluster-info"),
+        data: Some(serde_json::from_value(info.to_data())?),
+        ..ConfigMap::default()
+    };
+    let map = to_value(map)?;
     apply(&objects::namespaced::<ConfigMap>(client, "kube-public"), &map).await
 }
 
@@ -108,89 +112,79 @@ async fn apply_join_objects(client: Client, cluster_info: Option<ClusterInfo>) -
 
 /// Applies the Roles that each allow reading one ConfigMap or Secret, and their bindings.
 async fn apply_reader_roles(client: &Client) -> Result<(), Failure> {
-    let anonymous = [json!({"kind": "User", "apiGroup": RBAC_GROUP, "name": "system:anonymous"})];
+    let anonymous = [subject("User", "system:anonymous")];
     let bootstrappers = [group(BOOTSTRAPPERS)];
     let nodes = [group(NODES)];
     let all_machines = [group(BOOTSTRAPPERS), group(NODES)];
 
-    let rule = get_rule("", "configmaps", "cluster-info");
+    let rule = config_map_rule("cluster-info");
     apply_role(client, "kube-public", "kubeadm:bootstrap-signer-clusterinfo", rule, &anonymous).await?;
 
-    let rule = get_rule("", "configmaps", "kubeadm-config");
+    let rule = config_map_rule("kubeadm-config");
     apply_role(client, "kube-system", "kubeadm:nodes-kubeadm-config", rule, &all_machines).await?;
 
-    let rule = get_rule("", "configmaps", "kubelet-config");
+    let rule = config_map_rule("kubelet-config");
     apply_role(client, "kube-system", "kubeadm:kubelet-config", rule, &all_machines).await?;
 
-    let rule = get_rule("", "configmaps", rollout::CONFIG_MAP);
+    let rule = config_map_rule(rollout::CONFIG_MAP);
     apply_role(client, "kube-system", "cluster:rollout", rule, &nodes).await?;
 
-    let rule = get_rule("", "configmaps", "kube-proxy");
+    let rule = config_map_rule("kube-proxy");
     apply_role(client, "kube-system", "kube-proxy", rule, &bootstrappers).await?;
 
-    let rule = get_rule("", "secrets", SharedKeys::SECRET);
+    let rule = object_rule("get", CORE_GROUP, "secrets", SharedKeys::SECRET);
     apply_role(client, "kube-system", "kubeadm:kubeadm-certs", rule, &bootstrappers).await
 }
 
 /// Applies the ClusterRoles that upstream Kubernetes does not have, and their bindings.
 async fn apply_custom_roles(client: &Client) -> Result<(), Failure> {
-    let rules = json!([{"verbs": ["get"], "apiGroups": [""], "resources": ["nodes"]}]);
+    let rules = vec![resource_rule(&["get"], CORE_GROUP, &["nodes"])];
     apply_cluster_role(client, "kubeadm:get-nodes", rules, group(BOOTSTRAPPERS)).await?;
 
-    let rules = json!([
-        {"verbs": ["list"], "apiGroups": [""], "resources": ["namespaces"], "resourceNames": ["kube-system"]},
-    ]);
+    let rules = vec![object_rule("list", CORE_GROUP, "namespaces", "kube-system")];
     apply_cluster_role(client, "cluster:bootstrappers-read-identity", rules, group(BOOTSTRAPPERS)).await?;
 
     // Admission restricts this permission: a node may delete only its own Node, and only if the deletion
     // would not remove taints from the node.
-    let rules = json!([{"verbs": ["delete"], "apiGroups": [""], "resources": ["nodes"]}]);
+    let rules = vec![resource_rule(&["delete"], CORE_GROUP, &["nodes"])];
     apply_cluster_role(client, "cluster:nodes-leave", rules, group(NODES)).await?;
 
-    let rules = json!([{"verbs": ["get"], "nonResourceURLs": [kube_api::node::reverse::PATH]}]);
+    let rules = vec![PolicyRule {
+        verbs: strings(&["get"]),
+        non_resource_urls: Some(strings(&[kube_api::node::reverse::PATH])),
+        ..PolicyRule::default()
+    }];
     apply_cluster_role(client, "cluster:nodes-open-tunnels", rules, group(NODES)).await?;
 
-    let approver = json!({"kind": "ServiceAccount", "name": APPROVER, "namespace": "kube-system"});
+    let approver = Subject {
+        api_group: None,
+        kind: "ServiceAccount".to_owned(),
+        name: APPROVER.to_owned(),
+        namespace: Some("kube-system".to_owned()),
+    };
     apply_cluster_role(client, "cluster:kubelet-serving-approver", approver_rules(), approver).await
 }
 
-fn approver_rules() -> Value {
-    json!([
-        {
-            "verbs": ["get", "list", "watch"],
-            "apiGroups": ["certificates.k8s.io"],
-            "resources": ["certificatesigningrequests"],
-        },
-        {
-            "verbs": ["update"],
-            "apiGroups": ["certificates.k8s.io"],
-            "resources": ["certificatesigningrequests/approval"],
-        },
-        {
-            "verbs": ["approve"],
-            "apiGroups": ["certificates.k8s.io"],
-            "resources": ["signers"],
-            "resourceNames": ["kubernetes.io/kubelet-serving"],
-        },
+fn approver_rules() -> Vec<PolicyRule> {
+    vec![
+        resource_rule(&["get", "list", "watch"], CERTIFICATES_GROUP, &["certificatesigningrequests"]),
+        resource_rule(&["update"], CERTIFICATES_GROUP, &["certificatesigningrequests/approval"]),
+        object_rule("approve", CERTIFICATES_GROUP, "signers", "kubernetes.io/kubelet-serving"),
         // The approver reads these to learn which names and IPs are reserved.
-        {"verbs": ["get"], "apiGroups": [""], "resources": ["services", "endpoints"]},
-        get_rule("", "configmaps", api_server_names::CONFIG_MAP),
-    ])
+        resource_rule(&["get"], CORE_GROUP, &["services", "endpoints"]),
+        config_map_rule(api_server_names::CONFIG_MAP),
+    ]
 }
 
 /// Applies a ClusterRole, and a ClusterRoleBinding of the same name for `subject`.
 async fn apply_cluster_role(
     client: &Client,
     name: &str,
-    rules: Value,
-    subject: Value,
+    rules: Vec<PolicyRule>,
+    subject: Subject,
 ) -> Result<(), Failure> {
-    let role = json!({
-        "apiVersion": RBAC_VERSION,
-        "kind": "ClusterRole",
-        "metadata": {"name": name},
-        "rules": rules,
-    });
+    let role =
+        to_value(ClusterRole { metadata: metadata(name), rules: Some(rules), aggregation_rule: None })?;
     apply(&objects::all::<ClusterRole>(client), &role).await?;
     apply_cluster_role_binding(client, name, name, subject).await
 }
@@ -199,15 +193,13 @@ async fn apply_cluster_role_binding(
     client: &Client,
     name: &str,
     role: &str,
-    subject: Value,
+    subject: Subject,
 ) -> Result<(), Failure> {
-    let binding = json!({
-        "apiVersion": RBAC_VERSION,
-        "kind": "ClusterRoleBinding",
-        "metadata": {"name": name},
-        "roleRef": {"apiGroup": RBAC_GROUP, "kind": "ClusterRole", "name": role},
-        "subjects": [subject],
-    });
+    let binding = to_value(ClusterRoleBinding {
+        metadata: metadata(name),
+        role_ref: role_ref("ClusterRole", role),
+        subjects: Some(vec![subject]),
+    })?;
     apply(&objects::all::<ClusterRoleBinding>(client), &binding).await
 }
 
@@ -216,33 +208,65 @@ async fn apply_role(
     client: &Client,
     namespace: &str,
     name: &str,
-    rule: Value,
-    subjects: &[Value],
+    rule: PolicyRule,
+    subjects: &[Subject],
 ) -> Result<(), Failure> {
-    let role = json!({
-        "apiVersion": RBAC_VERSION,
-        "kind": "Role",
-        "metadata": {"name": name, "namespace": namespace},
-        "rules": [rule],
-    });
+    let role = to_value(Role { metadata: namespaced_metadata(namespace, name), rules: Some(vec![rule]) })?;
     apply(&objects::namespaced::<Role>(client, namespace), &role).await?;
 
-    let binding = json!({
-        "apiVersion": RBAC_VERSION,
-        "kind": "RoleBinding",
-        "metadata": {"name": name, "namespace": namespace},
-        "roleRef": {"apiGroup": RBAC_GROUP, "kind": "Role", "name": name},
-        "subjects": subjects,
-    });
+    let binding = to_value(RoleBinding {
+        metadata: namespaced_metadata(namespace, name),
+        role_ref: role_ref("Role", name),
+        subjects: Some(subjects.to_vec()),
+    })?;
     apply(&objects::namespaced::<RoleBinding>(client, namespace), &binding).await
 }
 
-/// Returns the rule that allows the `get` verb on one object.
-fn get_rule(api_group: &str, resource: &str, name: &str) -> Value {
-    json!({"verbs": ["get"], "apiGroups": [api_group], "resources": [resource], "resourceNames": [name]})
+/// Returns the rule that allows `verbs` on all objects of `resources`.
+fn resource_rule(verbs: &[&str], api_group: &str, resources: &[&str]) -> PolicyRule {
+    PolicyRule {
+        verbs: strings(verbs),
+        api_groups: Some(strings(&[api_group])),
+        resources: Some(strings(resources)),
+        ..PolicyRule::default()
+    }
 }
 
-/// Returns the subject that stands for a group.
-fn group(name: &str) -> Value {
-    json!({"kind": "Group", "apiGroup": RBAC_GROUP, "name": name})
+/// Returns the rule that allows one verb on one object.
+fn object_rule(verb: &str, api_group: &str, resource: &str, name: &str) -> PolicyRule {
+    PolicyRule { resource_names: Some(strings(&[name])), ..resource_rule(&[verb], api_group, &[resource]) }
+}
+
+/// Returns the rule that allows reading one ConfigMap.
+fn config_map_rule(name: &str) -> PolicyRule {
+    object_rule("get", CORE_GROUP, "configmaps", name)
+}
+
+fn group(name: &str) -> Subject {
+    subject("Group", name)
+}
+
+fn subject(kind: &str, name: &str) -> Subject {
+    Subject {
+        api_group: Some(RBAC_GROUP.to_owned()),
+        kind: kind.to_owned(),
+        name: name.to_owned(),
+        namespace: None,
+    }
+}
+
+fn role_ref(kind: &str, name: &str) -> RoleRef {
+    RoleRef { api_group: Some(RBAC_GROUP.to_owned()), kind: kind.to_owned(), name: name.to_owned() }
+}
+
+fn metadata(name: &str) -> ObjectMeta {
+    ObjectMeta { name: Some(name.to_owned()), ..ObjectMeta::default() }
+}
+
+fn namespaced_metadata(namespace: &str, name: &str) -> ObjectMeta {
+    ObjectMeta { namespace: Some(namespace.to_owned()), ..metadata(name) }
+}
+
+fn strings(words: &[&str]) -> Vec<String> {
+    words.iter().copied().map(str::to_owned).collect()
 }
