@@ -47,7 +47,7 @@ pub(super) async fn handle(
 
     let query = LogQuery::parse(parameters)?;
     match query.source() {
-        Err(message) => Ok(text(StatusCode::NOT_ACCEPTABLE, &message)),
+        Err(error) => Ok(text(StatusCode::NOT_ACCEPTABLE, &error.to_string())),
         Ok(LogSource::RequestPath) => serve_path(root, path).await,
         Ok(LogSource::File(file)) => serve_path(root, file).await,
         Ok(LogSource::Services(services)) => {

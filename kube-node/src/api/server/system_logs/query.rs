@@ -38,6 +38,31 @@ pub(super) enum LogSource<'a> {
     Services(&'a [String]),
 }
 
+/// Why a well-formed query is rejected. The message is the body of the 406 response.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LogQueryError {
+    #[error("query: Invalid value: cannot be empty with options")]
+    FilterWithoutService,
+    #[error("query: Invalid value: cannot specify file with options")]
+    FileWithFilter,
+    #[error("query: Invalid value: cannot specify more than one file")]
+    TooManyFiles,
+    #[error("query: Too many: {0}: must have at most {MAX_SERVICES} items")]
+    TooManyServices(usize),
+    #[error("query: Invalid value: input is too long or contains unsupported characters")]
+    ServiceName,
+    #[error("query: Invalid value: cannot specify a file and service")]
+    FileAndService,
+    #[error("untilTime: Invalid value: must be after `sinceTime`")]
+    TimeRange,
+    #[error("boot: Invalid value: {0}: must be less than 1")]
+    Boot(i64),
+    #[error("tailLines: Invalid value: {0}: must be between 0 and {MAX_TAIL_LINES}, inclusive")]
+    TailLines(i64),
+    #[error("pattern: Invalid value: {pattern:?}: {source}")]
+    Pattern { pattern: String, source: kube_api_values::regexp::Error },
+}
+
 impl LogQuery {
     /// Fails with `Invalid` if a parameter is malformed.
     pub(super) fn parse(parameters: &[(String, String)]) -> Result<Self> {
@@ -60,24 +85,23 @@ impl LogQuery {
         Ok(Self { files, services, filter })
     }
 
-    /// Returns the selected logs, or a validation message, which is the body of the 406 response.
-    pub(super) fn source(&self) -> Result<LogSource<'_>, String> {
+    /// Validates the query, and returns the logs that it selects.
+    pub(super) fn source(&self) -> Result<LogSource<'_>, LogQueryError> {
         self.filter.validate()?;
-        let invalid = |detail: &str| Err(format!("query: Invalid value: {detail}"));
         match (&self.files[..], &self.services[..]) {
-            ([], []) if self.has_filter() => invalid("cannot be empty with options"),
+            ([], []) if self.has_filter() => Err(LogQueryError::FilterWithoutService),
             ([], []) => Ok(LogSource::RequestPath),
-            ([_], []) if self.has_filter() => invalid("cannot specify file with options"),
+            ([_], []) if self.has_filter() => Err(LogQueryError::FileWithFilter),
             ([file], []) => Ok(LogSource::File(file)),
-            (_, []) => invalid("cannot specify more than one file"),
+            (_, []) => Err(LogQueryError::TooManyFiles),
             ([], services) if services.len() > MAX_SERVICES => {
-                Err(format!("query: Too many: {}: must have at most {MAX_SERVICES} items", services.len()))
+                Err(LogQueryError::TooManyServices(services.len()))
             }
             ([], services) if services.iter().all(|name| is_service_name(name)) => {
                 Ok(LogSource::Services(services))
             }
-            ([], _) => invalid("input is too long or contains unsupported characters"),
-            _ => invalid("cannot specify a file and service"),
+            ([], _) => Err(LogQueryError::ServiceName),
+            _ => Err(LogQueryError::FileAndService),
         }
     }
 
@@ -101,29 +125,26 @@ impl LogQuery {
 }
 
 impl JournalFilter {
-    /// Checks the filter's values. The error is the validation message for the client.
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), LogQueryError> {
         if let (Some(since), Some(until)) = (self.since, self.until)
             && since > until
         {
-            return Err("untilTime: Invalid value: must be after `sinceTime`".to_owned());
+            return Err(LogQueryError::TimeRange);
         }
         if let Some(boot) = self.boot
             && boot > 0
         {
-            return Err(format!("boot: Invalid value: {boot}: must be less than 1"));
+            return Err(LogQueryError::Boot(boot));
         }
         if let Some(lines) = self.tail_lines
             && !(0..=MAX_TAIL_LINES).contains(&lines)
         {
-            return Err(format!(
-                "tailLines: Invalid value: {lines}: must be between 0 and {MAX_TAIL_LINES}, inclusive"
-            ));
+            return Err(LogQueryError::TailLines(lines));
         }
         if let Some(pattern) = &self.pattern
-            && let Err(error) = Regex::new(pattern)
+            && let Err(source) = Regex::new(pattern)
         {
-            return Err(format!("pattern: Invalid value: {pattern:?}: {error}"));
+            return Err(LogQueryError::Pattern { pattern: pattern.clone(), source });
         }
         Ok(())
     }
