@@ -21,7 +21,7 @@ use crate::{
     Error, Result,
     config::{Config, PodFilesMode},
     container::instance_files::holds_only_instance_files,
-    host::{blocking::blocking, files::create_private_dir},
+    host::{blocking::blocking, files::create_kubelet_dir},
     pod::uid::{PodUid, PodUidSet},
 };
 
@@ -91,7 +91,7 @@ impl PodOwnershipRecords {
     /// Records these pods as owned by this kubelet.
     pub(crate) async fn claim(&self, uids: PodUidSet) -> Result<()> {
         self.with_dirs("record the node's pods", move |dirs| {
-            create_private_dir(&dirs.own)?;
+            create_kubelet_dir(&dirs.own)?;
             for record in dirs.record_paths(&uids) {
                 if !record.exists() {
                     fs::File::create(record)?;

@@ -10,18 +10,18 @@ use std::{
 use rustix::fs::OFlags;
 
 /// Full access for the owner, read access for the group, and none for other users.
-const PRIVATE_DIR_MODE: u32 = 0o750;
+const KUBELET_DIR_MODE: u32 = 0o750;
 
 /// Creates a kubelet-owned directory and its parents, with no access for other users. An existing directory
 /// keeps its mode.
-pub(crate) fn create_private_dir(path: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(PRIVATE_DIR_MODE).create(path)
+pub(crate) fn create_kubelet_dir(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(KUBELET_DIR_MODE).create(path)
 }
 
-/// Creates the directory that contains `path`, as [`create_private_dir`] does.
-pub(crate) fn create_private_parent(path: &Path) -> io::Result<()> {
+/// Creates the directory that contains `path`, as [`create_kubelet_dir`] does.
+pub(crate) fn create_parent_dir(path: &Path) -> io::Result<()> {
     match path.parent() {
-        Some(parent) => create_private_dir(parent),
+        Some(parent) => create_kubelet_dir(parent),
         None => Ok(()),
     }
 }

@@ -19,7 +19,7 @@ use super::records::{CredentialFingerprint, PullRecord, PullRecords};
 use crate::{
     Error, Result,
     config::{Config, PodFilesMode},
-    host::{blocking::blocking, files::create_private_dir},
+    host::{blocking::blocking, files::create_kubelet_dir},
     seam::{ImageService, ImageStatus},
 };
 
@@ -212,7 +212,7 @@ async fn save(mut state: OwnedMutexGuard<ImagePullState>) -> Result<()> {
 
 fn write(path: &Path, records: &PullRecords) -> io::Result<()> {
     if let Some(dir) = path.parent() {
-        create_private_dir(dir)?;
+        create_kubelet_dir(dir)?;
     }
     files::write_json(path, records)
 }

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     Error, Result,
-    host::{blocking::blocking, dir_watcher::DirWatcher, files::create_private_dir},
+    host::{blocking::blocking, dir_watcher::DirWatcher, files::create_kubelet_dir},
 };
 
 /// The name of the plugin registration directory under the kubelet's root directory.
@@ -107,7 +107,7 @@ fn create_dirs(registration_dir: &Path) -> Result<()> {
     // Node agents mount these as `hostPath` volumes that must exist.
     for name in ["plugins", "pods"] {
         let dir = registration_dir.with_file_name(name);
-        create_private_dir(&dir).map_err(Error::io(format!("create {}", dir.display())))?;
+        create_kubelet_dir(&dir).map_err(Error::io(format!("create {}", dir.display())))?;
     }
     Ok(())
 }

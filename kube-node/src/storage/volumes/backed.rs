@@ -18,7 +18,7 @@ use crate::{
     Error, Result,
     host::{
         blocking::{self, blocking},
-        files::create_private_dir,
+        files::create_kubelet_dir,
     },
     pod::pressure::is_critical,
     state::events::{KubeletEventRecorder, Level},
@@ -317,7 +317,7 @@ async fn apply_host_path_options(
         let marker = pod_volume.dirs.root().join("read-only-volumes").join(pod_volume.name);
         blocking(move || {
             if is_new {
-                create_private_dir(&marker).map_err(io("create", &marker))?;
+                create_kubelet_dir(&marker).map_err(io("create", &marker))?;
             }
             Ok(marker.exists())
         })

@@ -12,7 +12,7 @@ use std::{ffi::OsStr, io, os::unix::fs::symlink};
 use k8s_openapi::api::core::v1::{Pod, Volume};
 
 use super::{PodDirs, claim::declared_volumes, claim_name, host::LOCAL_PLUGIN};
-use crate::host::files::{create_private_dir, readable_entries};
+use crate::host::files::{create_kubelet_dir, readable_entries};
 
 /// The volume plugins that have directories for PersistentVolumes.
 const PV_PLUGINS: [&str; 3] = ["csi", "nfs", LOCAL_PLUGIN];
@@ -25,7 +25,7 @@ pub(super) fn choose_layout(pod_dirs: &PodDirs) -> io::Result<()> {
             return Ok(());
         }
     }
-    create_private_dir(&pod_dirs.volume_names())
+    create_kubelet_dir(&pod_dirs.volume_names())
 }
 
 /// Records that `volume` is in the directory `name`. Returns `false` if the pod has the earlier layout, in which

@@ -28,7 +28,7 @@ use super::{
 };
 use crate::{
     Error, Result,
-    host::{blocking::blocking, files::create_private_dir, locks::KeyedLocks},
+    host::{blocking::blocking, files::create_kubelet_dir, locks::KeyedLocks},
     seam::{ExpandVolume, PublishVolume, StageVolume, StoragePlugin, VolumeRef},
 };
 
@@ -151,7 +151,7 @@ impl CsiVolumeManager {
         let is_first = blocking(move || {
             let is_first = !new.path().exists();
             new.vol_data.write(&new.dir, &selinux_label)?;
-            create_private_dir(&new.path()).map_err(io("create", &new.path()))?;
+            create_kubelet_dir(&new.path()).map_err(io("create", &new.path()))?;
             Ok(is_first)
         })
         .await?;

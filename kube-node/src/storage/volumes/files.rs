@@ -7,11 +7,11 @@ use std::{
     path::Path,
 };
 
-use crate::host::files::{create_private_parent, open_shared};
+use crate::host::files::{create_parent_dir, open_shared};
 
 /// Overwrites a file that is shared with containers, whatever they left in it, and creates it if it is missing.
 pub(super) fn write(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    create_private_parent(path)?;
+    create_parent_dir(path)?;
 
     // Write in place instead of replacing the file, because running containers have this inode mounted.
     let mut file = open_shared(path, OpenOptions::new().write(true).create(true).truncate(false))?;

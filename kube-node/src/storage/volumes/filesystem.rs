@@ -12,7 +12,7 @@ use crate::{
     Error, Result,
     host::{
         blocking::{self, blocking},
-        files::create_private_dir,
+        files::create_kubelet_dir,
     },
 };
 
@@ -79,7 +79,7 @@ pub(super) async fn mount(source: &OsStr, target: &Path, fs_type: &str, options:
         if mount_point.exists() {
             Ok(())
         } else {
-            create_private_dir(&mount_point).map_err(io("create", &mount_point))
+            create_kubelet_dir(&mount_point).map_err(io("create", &mount_point))
         }
     })
     .await?;

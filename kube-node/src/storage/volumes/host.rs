@@ -15,7 +15,7 @@ use kube_node_host::sys::{self, Propagation};
 use super::{PodDirs, fs_group::FsGroup, manager::io};
 use crate::{
     Error, Result,
-    host::files::{create_private_dir, create_private_parent, is_same_file, readable_entries},
+    host::files::{create_kubelet_dir, create_parent_dir, is_same_file, readable_entries},
 };
 
 /// The plugin name in the directories of `local` volumes.
@@ -126,7 +126,7 @@ pub(super) fn bind_local_dir(path: &Path, target: &Path) -> Result<()> {
 }
 
 fn bind_privately(path: &Path, target: &Path) -> std::io::Result<()> {
-    create_private_dir(target)?;
+    create_kubelet_dir(target)?;
     if !is_same_file(path, target) {
         sys::bind(SafeDir::open(path)?.as_fd(), target)?;
         // Otherwise unmounting below `target` would also unmount below `path`.
@@ -137,7 +137,7 @@ fn bind_privately(path: &Path, target: &Path) -> std::io::Result<()> {
 
 /// Records the use of a directory or device with a symlink in the pod's directory.
 pub(super) fn ensure_symlink(path: &Path, link: &Path) -> Result<()> {
-    create_private_parent(link).map_err(io("create", link))?;
+    create_parent_dir(link).map_err(io("create", link))?;
     // The volume may have moved with the node's directories.
     if link.read_link().is_ok_and(|target| target != path) {
         fs::remove_file(link).map_err(io("remove", link))?;

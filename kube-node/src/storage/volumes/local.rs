@@ -13,7 +13,7 @@ use super::manager::io as during;
 use super::memory::EmptyDirMedium;
 use crate::{
     Error, Result,
-    host::files::create_private_dir,
+    host::files::create_kubelet_dir,
     pod::{
         downward_api::DownwardApiContext,
         quantity,
@@ -164,7 +164,7 @@ pub(super) fn create_volume_dir(path: &Path, group: Option<u32>) -> Result<()> {
 
 fn create_dir_atomically(path: &Path, group: Option<u32>) -> std::io::Result<()> {
     let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return Ok(()) };
-    create_private_dir(parent)?;
+    create_kubelet_dir(parent)?;
     let parent = SafeDir::open(parent)?;
     if parent.entry_state(name)? != DirEntryState::Absent {
         return Ok(());

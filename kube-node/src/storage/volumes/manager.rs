@@ -33,7 +33,7 @@ use super::{
 use crate::{
     Clock, Error, Result,
     config::{Config, PodFilesMode},
-    host::{blocking::blocking, files::create_private_dir, locks::KeyedLocks},
+    host::{blocking::blocking, files::create_kubelet_dir, locks::KeyedLocks},
     pod::{downward_api::DownwardApiContext, security::has_user_namespace, spec::pod_ref, uid::PodUid},
     seam::IdRange,
     state::{
@@ -182,7 +182,7 @@ async fn prepare_pod_dir(pod: &Pod, dirs: PodDirs) -> Result<Option<IdRange>> {
     let has_users = has_user_namespace(pod);
     let has_claims = declared_volumes(pod).any(|volume| claim_name(pod, volume).is_some());
     blocking(move || {
-        create_private_dir(dirs.root()).map_err(io("create", dirs.root()))?;
+        create_kubelet_dir(dirs.root()).map_err(io("create", dirs.root()))?;
         if has_claims {
             dir_names::choose_layout(&dirs).map_err(io("create", &dirs.volume_names()))?;
         }

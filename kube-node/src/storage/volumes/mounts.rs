@@ -14,7 +14,7 @@ use super::manager::{MountedVolume, VolumeWriteAccess};
 use super::{MountedVolumes, PodDirs, files, mount_points, subpath};
 use crate::{
     Error, Result,
-    host::files::create_private_dir,
+    host::files::create_kubelet_dir,
     pod::{
         byte_budget::ByteBudget,
         config::TERMINATION_LOG,
@@ -48,7 +48,7 @@ pub(crate) fn container_mounts(
 ) -> Result<Vec<Mount>> {
     // The pod's `containers` directory marks that a container has started, after which `fsGroup` is no longer
     // applied.
-    create_private_dir(&dirs.containers()).map_err(Error::io("create a directory for containers"))?;
+    create_kubelet_dir(&dirs.containers()).map_err(Error::io("create a directory for containers"))?;
     let mut mounts = Vec::new();
     for (index, requested) in container.volume_mounts.iter().flatten().enumerate() {
         if let Some(source) = image_source(pod, &requested.name) {

@@ -11,7 +11,7 @@ use super::manager::io;
 use super::{VolumeGuard, local};
 use crate::{
     Error, Result,
-    host::{blocking::blocking, files::create_private_dir},
+    host::{blocking::blocking, files::create_kubelet_dir},
 };
 
 /// A node's directories that serve as persistent volumes, by name.
@@ -76,7 +76,7 @@ impl VolumeFolders {
         let path = self.locate(name).await?;
         self.record(name).await?;
         blocking(move || {
-            create_private_dir(&dir).map_err(io("create", &dir))?;
+            create_kubelet_dir(&dir).map_err(io("create", &dir))?;
             local::create_volume_dir(&path, None)?;
             Ok(path)
         })
@@ -133,7 +133,7 @@ impl VolumeFolders {
             if path.symlink_metadata().is_ok() {
                 return Ok(());
             }
-            create_private_dir(&dir).map_err(io("create", &record))?;
+            create_kubelet_dir(&dir).map_err(io("create", &record))?;
             std::fs::write(&record, "").map_err(io("create", &record))
         })
         .await

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     Error, Result,
-    host::{blocking::blocking, files::create_private_parent},
+    host::{blocking::blocking, files::create_parent_dir},
     pod::spec::pod_ref,
 };
 
@@ -86,7 +86,7 @@ fn reserve(pod_dirs: &PodDirs, volume: &str, users: &[PodDirs]) -> Result<()> {
         return Err(in_use_error());
     }
 
-    create_private_parent(&path).map_err(io("create", &path))?;
+    create_parent_dir(&path).map_err(io("create", &path))?;
     fs::write(&path, "").map_err(io("create", &path))
 }
 

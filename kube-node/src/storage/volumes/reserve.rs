@@ -7,7 +7,7 @@ use std::{fs::File, io, path::Path};
 use kube_node_host::safe_dir::SafeDir;
 use rustix::fs::{FallocateFlags, fallocate};
 
-use crate::host::files::create_private_dir;
+use crate::host::files::create_kubelet_dir;
 
 const DIR: &str = "reserved-space";
 const FILES: u32 = 256;
@@ -16,7 +16,7 @@ const FILE_BYTES: u64 = 32 << 10;
 /// Allocates whatever the reserve lacks.
 pub(super) fn fill(root_dir: &Path) -> io::Result<()> {
     let dir = root_dir.join(DIR);
-    create_private_dir(&dir)?;
+    create_kubelet_dir(&dir)?;
     for index in 0..FILES {
         let path = dir.join(index.to_string());
         if !path.metadata().is_ok_and(|file| file.len() == FILE_BYTES) {

@@ -19,7 +19,7 @@ use rustix::{
 };
 
 use crate::{
-    host::files::{create_private_dir, create_private_parent},
+    host::files::{create_kubelet_dir, create_parent_dir},
     seam::MountPropagation,
 };
 
@@ -130,9 +130,9 @@ fn create_mount_point(target: &Path, is_dir: bool) -> io::Result<()> {
     }
 
     if is_dir {
-        return create_private_dir(target);
+        return create_kubelet_dir(target);
     }
-    create_private_parent(target)?;
+    create_parent_dir(target)?;
     std::fs::File::create_new(target)?;
     Ok(())
 }

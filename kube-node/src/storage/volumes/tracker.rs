@@ -26,7 +26,7 @@ use crate::{
     host::{
         availability::are_on_same_filesystem,
         blocking::blocking,
-        files::{create_private_dir, readable_entries},
+        files::{create_kubelet_dir, readable_entries},
     },
     pod::quantity,
 };
@@ -150,7 +150,7 @@ impl LocalVolumeTracker {
         if fs::read(&path).is_ok_and(|recorded| recorded == text) {
             return Ok(());
         }
-        create_private_dir(&self.root_dir.join(RECORDS_DIR))
+        create_kubelet_dir(&self.root_dir.join(RECORDS_DIR))
             .and_then(|()| kube_shared_base::file::replace(&path, 0o600, &text))
             .map_err(io("write", &path))
     }

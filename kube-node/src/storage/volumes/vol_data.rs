@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::manager::io;
-use crate::{Error, Result, host::files::create_private_dir};
+use crate::{Error, Result, host::files::create_kubelet_dir};
 
 /// The name of the file that records a CSI volume's driver and handle, as upstream.
 const FILE_NAME: &str = "vol_data.json";
@@ -137,7 +137,7 @@ impl CsiVolumeData {
 
 impl CsiVolumeRecord {
     fn write(&self, dir: &Path) -> Result<()> {
-        create_private_dir(dir).map_err(io("create", dir))?;
+        create_kubelet_dir(dir).map_err(io("create", dir))?;
         let path = dir.join(FILE_NAME);
         let text = serde_json::to_vec(self).map_err(|error| Error::Invalid(error.to_string()))?;
         kube_shared_base::file::replace(&path, 0o666, &text).map_err(io("write", &path))

@@ -10,7 +10,7 @@ use rustix::{fs::FallocateFlags, io::Errno};
 
 use crate::{
     Error, Result,
-    host::{blocking::blocking, files::create_private_parent},
+    host::{blocking::blocking, files::create_parent_dir},
     storage::volumes::{
         filesystem::{self, run},
         manager::io,
@@ -53,7 +53,7 @@ async fn create_through(temp_path: &Path, path: PathBuf, bytes: u64, fs_type: Op
 }
 
 fn create_blank(path: &Path, bytes: u64) -> std::io::Result<()> {
-    create_private_parent(path)?;
+    create_parent_dir(path)?;
     let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
     allocate(&file, bytes)
 }
