@@ -26,6 +26,17 @@ pub enum Failure {
     NeedsAuthorization(Box<AuthorizerCheck>),
 }
 
+impl Failure {
+    /// Whether the whole evaluation stops. Any other failure is the result of one subexpression, which `&&` and
+    /// `||` may discard.
+    pub(crate) fn aborts_evaluation(&self) -> bool {
+        match self {
+            Self::CostLimitExceeded | Self::NeedsAuthorization(_) => true,
+            Self::Error(_) | Self::NoSuchOverload => false,
+        }
+    }
+}
+
 impl From<String> for Failure {
     fn from(text: String) -> Self {
         Self::Error(text)

@@ -15,8 +15,8 @@ use crate::type_system::escape::RESERVED;
 use crate::type_system::type_names::{DURATION, TIMESTAMP};
 use crate::values::value::Value;
 
-/// The namespaces of qualified function names, such as `sets` in `sets.contains`.
-const NAMESPACES: [&str; 8] = ["cel", "format", "ip", "jsonpatch", "lists", "optional", "sets", "strings"];
+/// The namespaces of qualified function names that every environment has, such as `sets` in `sets.contains`.
+const NAMESPACES: [&str; 6] = ["format", "ip", "lists", "optional", "sets", "strings"];
 /// The type names that expressions can reference.
 const TYPE_NAMES: [&str; 16] = [
     "bool",
@@ -119,12 +119,13 @@ impl Parser<'_> {
 
     /// Parses a namespaced function call, a `variables.NAME` reference or a struct literal.
     fn parse_qualified_name(&mut self, at: usize, name: &str) -> Result<Node, CompileIssue> {
-        let is_enabled = match name {
-            "cel" => self.environment.bindings_enabled,
-            "jsonpatch" => self.environment.patches_enabled,
-            _ => true,
+        // A lenient environment has the optional libraries too, so that stored expressions keep working.
+        let is_available = match name {
+            "cel" => self.environment.bindings_enabled || !self.environment.is_strict(),
+            "jsonpatch" => self.environment.patches_enabled || !self.environment.is_strict(),
+            _ => NAMESPACES.contains(&name),
         };
-        if NAMESPACES.contains(&name) && (is_enabled || !self.environment.is_strict()) && self.eat(".") {
+        if is_available && self.eat(".") {
             return self.parse_namespaced_call(name);
         }
         if name == "variables" && !self.environment.definitions.is_empty() {
@@ -228,12 +229,14 @@ impl Parser<'_> {
             return Err(undeclared_reference(at, name));
         };
 
+        // An empty list has no element type at run time, so `sum` gets its typed zero as an extra argument.
         if let Some(zero) = self.empty_sums.remove(&at) {
             args.push(self.constant(zero).expr);
         }
         self.precompile_pattern(function, &mut args)?;
-
         let call = self.parent_node(at, ExprKind::Call(function, args), depth)?;
+
+        // A malformed duration or timestamp literal would fail every evaluation.
         if let ExprKind::Call(BuiltinFunction::ToDuration | BuiltinFunction::ToTimestamp, args) =
             &call.expr.kind
             && let [Expr { offset, kind: ExprKind::Constant(Value::Text(_)) }] = args.as_slice()
@@ -244,7 +247,7 @@ impl Parser<'_> {
         Ok(call)
     }
 
-    /// Under strict checks, an invalid pattern is reported after the type errors instead.
+    /// Replaces a constant pattern among `args` with its compiled form.
     fn precompile_pattern(
         &mut self,
         function: BuiltinFunction,
@@ -256,19 +259,26 @@ impl Parser<'_> {
         let [_, Expr { offset, kind: ExprKind::Constant(pattern) }, ..] = args else { return Ok(()) };
         let Value::Text(text) = &*pattern else { return Ok(()) };
 
-        match Regex::new(text) {
-            Ok(regex) if self.precompiled_regex_size + regex.size() <= MAX_PRECOMPILED_REGEX_SIZE => {
-                self.precompiled_regex_size += regex.size();
-                *pattern = Value::Pattern(Arc::new(regex));
-            }
-            Err(error) if !self.environment.is_strict() => {
-                let message = match function.name() {
-                    "matches" => "invalid matches argument".to_owned(),
+        let regex = match Regex::new(text) {
+            Ok(regex) => regex,
+            // Under strict checks, an invalid pattern is reported after the type errors instead.
+            Err(_) if self.environment.is_strict() => return Ok(()),
+            Err(error) => {
+                let message = match function {
+                    BuiltinFunction::Matches | BuiltinFunction::MatchesOf => {
+                        "invalid matches argument".to_owned()
+                    }
                     _ => error.to_string(),
                 };
                 return Err(CompileIssue::new(*offset, message));
             }
-            _ => {}
+        };
+
+        // Past the limit, the pattern stays a string, which each evaluation compiles and is charged for.
+        let total_size = self.precompiled_regex_size + regex.size();
+        if total_size <= MAX_PRECOMPILED_REGEX_SIZE {
+            self.precompiled_regex_size = total_size;
+            *pattern = Value::Pattern(Arc::new(regex));
         }
         Ok(())
     }

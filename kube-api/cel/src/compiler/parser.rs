@@ -131,41 +131,59 @@ enum Precedence {
     Multiplication,
 }
 
-/// Returns `None` if the token is not a binary operator.
-fn precedence(token: &Token) -> Option<Precedence> {
-    Some(match token {
-        Token::Ident(name) if &**name == "in" => Precedence::Relation,
-        Token::Punct(punct) => match *punct {
-            "||" => Precedence::Or,
-            "&&" => Precedence::And,
-            "==" | "!=" | "<" | "<=" | ">" | ">=" => Precedence::Relation,
-            "+" | "-" => Precedence::Addition,
-            "*" | "/" | "%" => Precedence::Multiplication,
-            _ => return None,
-        },
-        _ => return None,
-    })
+/// An operator between two operands. The logical ones short-circuit, so they have AST nodes of their own.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Infix {
+    Or,
+    And,
+    Binary(BinaryOperator),
 }
 
-fn operator(token: &Token) -> Option<BinaryOperator> {
-    Some(match token {
-        Token::Ident(_) => BinaryOperator::In,
-        Token::Punct(punct) => match *punct {
-            "==" => BinaryOperator::Equal,
-            "!=" => BinaryOperator::NotEqual,
-            "<" => BinaryOperator::Less,
-            "<=" => BinaryOperator::LessOrEqual,
-            ">" => BinaryOperator::Greater,
-            ">=" => BinaryOperator::GreaterOrEqual,
-            "+" => BinaryOperator::Add,
-            "-" => BinaryOperator::Subtract,
-            "*" => BinaryOperator::Multiply,
-            "/" => BinaryOperator::Divide,
-            "%" => BinaryOperator::Remainder,
+impl Infix {
+    fn from_token(token: &Token) -> Option<Self> {
+        let symbol: &str = match token {
+            Token::Ident(name) => name,
+            Token::Punct(punct) => punct,
             _ => return None,
-        },
-        _ => return None,
-    })
+        };
+        Some(match symbol {
+            "||" => Self::Or,
+            "&&" => Self::And,
+            "in" => Self::Binary(BinaryOperator::In),
+            "==" => Self::Binary(BinaryOperator::Equal),
+            "!=" => Self::Binary(BinaryOperator::NotEqual),
+            "<" => Self::Binary(BinaryOperator::Less),
+            "<=" => Self::Binary(BinaryOperator::LessOrEqual),
+            ">" => Self::Binary(BinaryOperator::Greater),
+            ">=" => Self::Binary(BinaryOperator::GreaterOrEqual),
+            "+" => Self::Binary(BinaryOperator::Add),
+            "-" => Self::Binary(BinaryOperator::Subtract),
+            "*" => Self::Binary(BinaryOperator::Multiply),
+            "/" => Self::Binary(BinaryOperator::Divide),
+            "%" => Self::Binary(BinaryOperator::Remainder),
+            _ => return None,
+        })
+    }
+
+    fn precedence(self) -> Precedence {
+        match self {
+            Self::Or => Precedence::Or,
+            Self::And => Precedence::And,
+            Self::Binary(operator) => match operator {
+                BinaryOperator::In
+                | BinaryOperator::Equal
+                | BinaryOperator::NotEqual
+                | BinaryOperator::Less
+                | BinaryOperator::LessOrEqual
+                | BinaryOperator::Greater
+                | BinaryOperator::GreaterOrEqual => Precedence::Relation,
+                BinaryOperator::Add | BinaryOperator::Subtract => Precedence::Addition,
+                BinaryOperator::Multiply | BinaryOperator::Divide | BinaryOperator::Remainder => {
+                    Precedence::Multiplication
+                }
+            },
+        }
+    }
 }
 
 impl Parser<'_> {
@@ -279,30 +297,26 @@ impl Parser<'_> {
     /// precedence is left to the caller, which makes all of them left-associative.
     fn parse_binary(&mut self, outer: Precedence) -> Result<Node, CompileIssue> {
         let mut left = self.parse_unary()?;
-        while let Some(token) = self.peek().cloned()
-            && let Some(precedence) = precedence(&token)
-            && precedence > outer
+        while let Some(infix) = self.peek().and_then(Infix::from_token)
+            && infix.precedence() > outer
         {
             self.position += 1;
             let at = self.last_offset();
-            let right = self.parse_binary(precedence)?;
-            left = self.binary_node(at, &token, left, right)?;
+            let right = self.parse_binary(infix.precedence())?;
+            left = self.binary_node(at, infix, left, right)?;
         }
         Ok(left)
     }
 
     /// Builds a binary expression. Chains of `&&` and of `||` are flattened, so that long chains do not add depth.
-    fn binary_node(&self, at: usize, token: &Token, left: Node, right: Node) -> Result<Node, CompileIssue> {
-        if let Some(operator) = operator(token) {
+    fn binary_node(&self, at: usize, infix: Infix, left: Node, right: Node) -> Result<Node, CompileIssue> {
+        if let Infix::Binary(operator) = infix {
             let depth = left.depth.max(right.depth);
-            return self.parent_node(
-                at,
-                ExprKind::Binary(operator, Box::new([left.expr, right.expr])),
-                depth,
-            );
+            let kind = ExprKind::Binary(operator, Box::new([left.expr, right.expr]));
+            return self.parent_node(at, kind, depth);
         }
 
-        let is_and = *token == Token::Punct("&&");
+        let is_and = infix == Infix::And;
         let (mut operands, left_depth) = match left.expr.kind {
             ExprKind::And(operands) if is_and => (operands, left.depth - 1),
             ExprKind::Or(operands) if !is_and => (operands, left.depth - 1),

@@ -75,6 +75,11 @@ impl<'d, 's> Evaluator<'d, 's> {
 }
 
 impl<'d> Evaluator<'d, '_> {
+    /// Charges whole units of the budget.
+    pub(crate) fn charge_units(&mut self, units: usize) -> Result<(), Failure> {
+        self.charge_read(units.saturating_mul(COST_UNIT))
+    }
+
     /// Charges the budget for allocating `bytes` bytes. This bounds memory use.
     pub(crate) fn charge_alloc(&mut self, bytes: usize) -> Result<(), Failure> {
         self.charge_read(bytes.saturating_mul(ALLOCATED_BYTE_COST))
@@ -173,11 +178,12 @@ impl<'d> Evaluator<'d, '_> {
                 Err(Failure::Error(format!("composited variable {name:?} fails to compile: {error}")))
             }
             Ok(program) => match self.eval_program(program) {
-                Err(failure @ (Failure::Error(_) | Failure::NoSuchOverload)) => {
+                Ok(value) => Ok(value),
+                // This is not the variable's own result, so it is not cached.
+                Err(failure) if failure.aborts_evaluation() => return Err(failure),
+                Err(failure) => {
                     Err(Failure::Error(format!("composited variable {name:?} fails to evaluate: {failure}")))
                 }
-                Err(failure) => return Err(failure),
-                Ok(value) => Ok(value),
             },
         };
         if let Some(cached) = self.scope.composited_values.get_mut(index) {
@@ -191,14 +197,15 @@ impl<'d> Evaluator<'d, '_> {
         if program.depth > MAX_DEPTH {
             for needed in &program.dependencies {
                 // Any other failure is cached, and counts only if the program uses the variable.
-                if let Err(failure @ (Failure::CostLimitExceeded | Failure::NeedsAuthorization(_))) =
-                    self.eval_composited_variable(*needed)
+                if let Err(failure) = self.eval_composited_variable(*needed)
+                    && failure.aborts_evaluation()
                 {
                     return Err(failure);
                 }
             }
         }
 
+        // The program indexes its local variables from zero, so it must not see the caller's.
         let variables = std::mem::take(&mut self.locals);
         let value = self.eval(&program.expr);
         self.locals = variables;
@@ -290,9 +297,7 @@ impl<'d> Evaluator<'d, '_> {
                 Ok(Value::Bool(value)) if value == decisive => return Ok(Value::Bool(decisive)),
                 Ok(Value::Bool(_)) => continue,
                 Ok(_) => no_overload(),
-                Err(failure @ (Failure::CostLimitExceeded | Failure::NeedsAuthorization(_))) => {
-                    return Err(failure);
-                }
+                Err(failure) if failure.aborts_evaluation() => return Err(failure),
                 Err(error) => error,
             };
             first_error.get_or_insert(error);
@@ -367,7 +372,11 @@ fn is_empty_list(expr: &Expr) -> bool {
 /// Returns the result of a presence test. On a value without fields or items, such as `null`, every field is
 /// absent rather than an error.
 fn presence_result<'d>(operand: &Value<'d>, found: Lookup<'d>) -> Lookup<'d> {
-    if matches!(operand, Value::Foreign(..)) { found } else { Ok(found.unwrap_or_default()) }
+    match operand {
+        // A foreign object fails only for an entry that exists and cannot be read.
+        Value::Foreign(..) => found,
+        _ => Ok(found.unwrap_or_default()),
+    }
 }
 
 /// Unwraps an optional element or entry (`?x`) of a literal; `None` if it is absent. Other values are

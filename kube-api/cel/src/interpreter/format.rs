@@ -7,7 +7,7 @@ use crate::values::to_string::convert_to_string;
 use crate::values::value::Value;
 
 /// The number of digits after the point: more than a double has, and what the cost budget was charged for.
-const MAX_PRECISION: usize = 100;
+pub(crate) const MAX_PRECISION: usize = 100;
 const DEFAULT_PRECISION: usize = 6;
 const SUPERSCRIPT_DIGITS: [char; 10] = ['⁰', '¹', '²', '³', '⁴', '⁵', '⁶', '⁷', '⁸', '⁹'];
 

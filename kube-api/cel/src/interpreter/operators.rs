@@ -28,7 +28,10 @@ impl<'d> Evaluator<'d, '_> {
             BinaryOperator::GreaterOrEqual => self.order(left, right, Ordering::is_ge),
             BinaryOperator::In => self.contains(right, left).map(Value::Bool),
             BinaryOperator::Add => self.add(left, right),
-            _ => arithmetic(operator, left, right),
+            BinaryOperator::Subtract
+            | BinaryOperator::Multiply
+            | BinaryOperator::Divide
+            | BinaryOperator::Remainder => arithmetic(operator, left, right),
         }
     }
 
@@ -121,12 +124,11 @@ fn is_same_element(list_type: &ListType, a: &Value<'_>, b: &Value<'_>) -> bool {
 }
 
 fn compare_with<'d>(left: &Value<'d>, right: &Value<'d>, predicate: fn(Ordering) -> bool) -> EvalResult<'d> {
-    // A comparison with NaN is false, not an error.
-    let undefined = matches!((left, right), (Value::Double(_), _) | (_, Value::Double(_)));
     match left.compare(right) {
         Some(order) => Ok(Value::Bool(predicate(order))),
-        None if undefined && left.is_number() && right.is_number() => Ok(Value::Bool(false)),
-        _ => Err(no_overload()),
+        // Two numbers are unordered only if one is NaN. That comparison is false, not an error.
+        None if left.is_number() && right.is_number() => Ok(Value::Bool(false)),
+        None => Err(no_overload()),
     }
 }
 
@@ -138,7 +140,8 @@ macro_rules! checked {
             BinaryOperator::Subtract => $a.checked_sub(*$b),
             BinaryOperator::Multiply => $a.checked_mul(*$b),
             BinaryOperator::Divide => $a.checked_div(*$b),
-            _ => $a.checked_rem(*$b),
+            BinaryOperator::Remainder => $a.checked_rem(*$b),
+            _ => return Err(no_overload()),
         }
     };
 }

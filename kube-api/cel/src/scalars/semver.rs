@@ -5,8 +5,16 @@ use std::cmp::Ordering;
 /// A semantic version. Build metadata after `+` is ignored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SemanticVersion {
-    pub(crate) numbers: [u64; 3],
+    pub(crate) core: VersionCore,
     prerelease: Vec<PrereleaseIdentifier>,
+}
+
+/// The three numbers of a version, in their order of precedence.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct VersionCore {
+    pub(crate) major: u64,
+    pub(crate) minor: u64,
+    pub(crate) patch: u64,
 }
 
 /// A pre-release identifier. Numeric identifiers sort before alphanumeric identifiers.
@@ -64,8 +72,11 @@ impl SemanticVersion {
         let (rest, build) = split_suffix(rest, '+');
         let (patch, prerelease) = split_suffix(rest, '-');
 
-        let numbers =
-            [parse_number("Major", major)?, parse_number("Minor", minor)?, parse_number("Patch", patch)?];
+        let core = VersionCore {
+            major: parse_number("Major", major)?,
+            minor: parse_number("Minor", minor)?,
+            patch: parse_number("Patch", patch)?,
+        };
         let prerelease = match prerelease {
             Some(text) => text.split('.').map(parse_prerelease_identifier).collect::<Result<_, _>>()?,
             None => Vec::new(),
@@ -73,7 +84,7 @@ impl SemanticVersion {
         if let Some(build) = build {
             check_build(build)?;
         }
-        Ok(Self { numbers, prerelease })
+        Ok(Self { core, prerelease })
     }
 
     /// Parses a version after normalizing it: strips a leading `v` and leading zeros, and fills in a missing
@@ -125,8 +136,8 @@ fn strip_leading_zeros(part: &str) -> String {
 
 impl Ord for SemanticVersion {
     fn cmp(&self, other: &Self) -> Ordering {
-        self.numbers
-            .cmp(&other.numbers)
+        self.core
+            .cmp(&other.core)
             // A release sorts after all of its pre-releases.
             .then_with(|| self.prerelease.is_empty().cmp(&other.prerelease.is_empty()))
             .then_with(|| self.prerelease.cmp(&other.prerelease))

@@ -128,15 +128,22 @@ fn epoch() -> DateTime {
 
 /// Parses `yyyy-mm-ddThh:mm:ss`. jiff's own parser accepts more forms than Go's.
 fn parse_local_time(text: &str, nanos: i32) -> Option<DateTime> {
-    let separators = [(4, b'-'), (7, b'-'), (10, b'T'), (13, b':'), (16, b':')];
-    if separators.into_iter().any(|(at, separator)| text.as_bytes().get(at) != Some(&separator)) {
-        return None;
-    }
+    let (year, rest) = parse_field(text, "yyyy".len(), '-')?;
+    let (month, rest) = parse_field(rest, "mm".len(), '-')?;
+    let (day, rest) = parse_field(rest, "dd".len(), 'T')?;
+    let (hour, rest) = parse_field(rest, "hh".len(), ':')?;
+    let (minute, rest) = parse_field(rest, "mm".len(), ':')?;
+    let second = parse_digits(rest)?;
 
-    let field = |at: usize| parse_digits(text.get(at..at + 2)?);
-    let day = Date::new(parse_digits(text.get(..4)?)?, field(5)?, field(8)?).ok()?;
-    let time = Time::new(field(11)?, field(14)?, field(17)?, nanos).ok()?;
-    Some(day.to_datetime(time))
+    let date = Date::new(year, month, day).ok()?;
+    let time = Time::new(hour, minute, second, nanos).ok()?;
+    Some(date.to_datetime(time))
+}
+
+/// Parses a number of exactly `width` digits, and returns it with the text after the `separator` that follows it.
+fn parse_field<T: std::str::FromStr>(text: &str, width: usize, separator: char) -> Option<(T, &str)> {
+    let (digits, rest) = text.split_at_checked(width)?;
+    Some((parse_digits(digits)?, rest.strip_prefix(separator)?))
 }
 
 /// Parses the digits after a decimal point into nanoseconds, and returns the text after them too.
@@ -145,6 +152,7 @@ fn parse_fraction(text: &str) -> Option<(i32, &str)> {
     if digits.is_empty() {
         return None;
     }
+    // Pad or truncate to the nine digits of nanoseconds.
     Some((format!("{digits:0<9.9}").parse().ok()?, rest))
 }
 

@@ -10,9 +10,11 @@ use crate::scalars::named_format::NamedFormat;
 use crate::scalars::text::Text;
 use crate::values::value::Value;
 
-/// The cost of one authorization check. As upstream, it allows two checks per expression.
-const CHECK_COST: usize = 3_499_990;
+/// The cost of one authorization check, in units of the budget: just under the estimate of 350,000. As upstream,
+/// two checks fit into an expression's limit of [`crate::MAX_COST`], and three do not.
+const CHECK_COST: usize = 349_999;
 
+/// Calls a method of a partly built check. Each method returns an extended copy, and `check` returns the decision.
 pub(super) fn call<'d>(
     function: BuiltinFunction,
     run: &mut Evaluator<'d, '_>,
@@ -90,7 +92,7 @@ fn validate_service_account(namespace: &Text<'_>, name: &Text<'_>) -> Result<(St
 }
 
 fn run_check<'d>(run: &mut Evaluator<'d, '_>, check: AuthorizerCheck) -> Result<Value<'d>, Failure> {
-    run.charge_alloc(CHECK_COST)?;
+    run.charge_units(CHECK_COST)?;
     match run.authorization_decision(&check) {
         Some(decision) => Ok(Value::Decision(decision)),
         None => Err(Failure::NeedsAuthorization(Box::new(check))),

@@ -34,12 +34,25 @@ pub(super) fn call<'d>(
             let found: Result<Vec<_>, _> = items.iter().map(|item| evaluator.contains(other, item)).collect();
             Value::Bool(found?.contains(&true))
         }
-        _ if !list.is_list() => return Ok(None),
+        _ if list.is_list() => return call_on_elements(function, evaluator, items, rest),
+        _ => return Ok(None),
+    }))
+}
+
+/// Calls a function that only lists have.
+fn call_on_elements<'d>(
+    function: BuiltinFunction,
+    evaluator: &mut Evaluator<'d, '_>,
+    items: Vec<Value<'d>>,
+    rest: &[Value<'d>],
+) -> FunctionCallResult<'d> {
+    Ok(Some(match (function, rest) {
         (BuiltinFunction::Join, []) => join_strings(evaluator, &items, "")?,
         (BuiltinFunction::Join, [Value::Text(separator)]) => join_strings(evaluator, &items, separator)?,
         (BuiltinFunction::IsSorted, []) => Value::Bool(is_sorted(&items)?),
         (BuiltinFunction::Min, []) => min_or_max("min", &items, Ordering::Less)?,
         (BuiltinFunction::Max, []) => min_or_max("max", &items, Ordering::Greater)?,
+        // The compiler passes the zero of the element type, which an empty list does not reveal.
         (BuiltinFunction::Sum, [zero]) if items.is_empty() => zero.clone(),
         (BuiltinFunction::Sum, _) => sum_elements(evaluator, &items)?,
         (BuiltinFunction::IndexOf, [needle]) => {

@@ -61,20 +61,29 @@ pub(super) fn call_on_quantity<'d>(
     amount: i128,
     rest: &[Value<'d>],
 ) -> FunctionCallResult<'d> {
-    let other = match rest {
-        [] => 0,
-        [Value::Quantity(other)] => *other,
+    match rest {
+        [] => call_quantity_accessor(function, amount),
+        [Value::Quantity(other)] => Ok(call_on_two_quantities(function, amount, *other)),
         [Value::Int(other)] if matches!(function, BuiltinFunction::Add | BuiltinFunction::Sub) => {
-            i128::from(*other) * NANOS_PER_UNIT
+            Ok(call_on_two_quantities(function, amount, i128::from(*other) * NANOS_PER_UNIT))
         }
-        _ => return Ok(None),
-    };
-    Ok(Some(match function {
+        _ => Ok(None),
+    }
+}
+
+fn call_on_two_quantities<'d>(function: BuiltinFunction, amount: i128, other: i128) -> Option<Value<'d>> {
+    Some(match function {
         BuiltinFunction::CompareTo => Value::Int(ordering_to_int(amount.cmp(&other))),
         BuiltinFunction::IsGreaterThan => Value::Bool(amount > other),
         BuiltinFunction::IsLessThan => Value::Bool(amount < other),
         BuiltinFunction::Add => Value::Quantity(amount.saturating_add(other)),
         BuiltinFunction::Sub => Value::Quantity(amount.saturating_sub(other)),
+        _ => return None,
+    })
+}
+
+fn call_quantity_accessor<'d>(function: BuiltinFunction, amount: i128) -> FunctionCallResult<'d> {
+    Ok(Some(match function {
         BuiltinFunction::Sign | BuiltinFunction::SignOf => Value::Int(ordering_to_int(amount.cmp(&0))),
         BuiltinFunction::IsInteger => Value::Bool(as_integer(amount).is_some()),
         BuiltinFunction::AsInteger => match as_integer(amount) {
@@ -91,11 +100,10 @@ pub(super) fn call_on_semver<'d>(
     version: &SemanticVersion,
     rest: &[Value<'d>],
 ) -> Option<Value<'d>> {
-    let [major, minor, patch] = version.numbers;
     match (function, rest) {
-        (BuiltinFunction::Major, []) => Some(saturating_int(major)),
-        (BuiltinFunction::Minor, []) => Some(saturating_int(minor)),
-        (BuiltinFunction::Patch, []) => Some(saturating_int(patch)),
+        (BuiltinFunction::Major, []) => Some(saturating_int(version.core.major)),
+        (BuiltinFunction::Minor, []) => Some(saturating_int(version.core.minor)),
+        (BuiltinFunction::Patch, []) => Some(saturating_int(version.core.patch)),
         (BuiltinFunction::CompareTo, [Value::Version(other)]) => {
             Some(Value::Int(ordering_to_int(version.cmp(other))))
         }

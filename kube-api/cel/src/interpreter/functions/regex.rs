@@ -10,9 +10,6 @@ use crate::interpreter::evaluate::{ELEMENT_BYTES, Evaluator};
 use crate::program::cost_model;
 use crate::values::value::Value;
 
-/// The number of bytes whose allocation costs one unit of the budget.
-const BYTES_PER_COST_UNIT: usize = 10;
-
 /// Returns the compiled pattern. Charges for matching as upstream does, and for compiling unless the program
 /// holds the pattern precompiled.
 fn compile_and_charge(
@@ -24,17 +21,16 @@ fn compile_and_charge(
         Value::Pattern(regex) => Arc::clone(regex),
         Value::Text(pattern) => {
             // The compiled size is known only afterwards, so the pattern's length is charged in advance.
-            evaluator.charge_alloc(BYTES_PER_COST_UNIT * pattern.len())?;
+            evaluator.charge_units(pattern.len())?;
             let regex = Regex::new(pattern).map_err(|error| Failure::Error(error.to_string()))?;
-            evaluator.charge_alloc(BYTES_PER_COST_UNIT * regex.size())?;
+            evaluator.charge_units(regex.size())?;
             Arc::new(regex)
         }
         _ => return Ok(None),
     };
 
     let cost = cost_model::regex(text.len() as u64, regex.as_str().len() as u64);
-    evaluator
-        .charge_alloc(usize::try_from(cost).unwrap_or(usize::MAX).saturating_mul(BYTES_PER_COST_UNIT))?;
+    evaluator.charge_units(usize::try_from(cost).unwrap_or(usize::MAX))?;
     Ok(Some(regex))
 }
 

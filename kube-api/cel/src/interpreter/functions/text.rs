@@ -5,9 +5,14 @@ use std::sync::Arc;
 use super::{BuiltinFunction, FunctionCallResult, regex, to_cel_int};
 use crate::error::Failure;
 use crate::interpreter::evaluate::{ELEMENT_BYTES, Evaluator};
-use crate::interpreter::format::{format as formatted, quote};
+use crate::interpreter::format::{MAX_PRECISION, format as formatted, quote};
 use crate::scalars::named_format::NamedFormat;
 use crate::values::value::Value;
+
+/// The result of `indexOf` and `lastIndexOf` if there is no match.
+const NOT_FOUND: i64 = -1;
+/// The limit of `split` that keeps all parts, as any negative one does.
+const NO_LIMIT: i64 = -1;
 
 pub(super) fn call<'d>(
     function: BuiltinFunction,
@@ -24,7 +29,7 @@ pub(super) fn call<'d>(
         (BuiltinFunction::Contains, [Value::Text(other)]) => Value::Bool(text.contains(&**other)),
         (BuiltinFunction::StartsWith, [Value::Text(other)]) => Value::Bool(text.starts_with(&**other)),
         (BuiltinFunction::EndsWith, [Value::Text(other)]) => Value::Bool(text.ends_with(&**other)),
-        (BuiltinFunction::Split, [Value::Text(at)]) => split(evaluator, text, at, -1)?,
+        (BuiltinFunction::Split, [Value::Text(at)]) => split(evaluator, text, at, NO_LIMIT)?,
         (BuiltinFunction::Split, [Value::Text(at), Value::Int(limit)]) => split(evaluator, text, at, *limit)?,
         (BuiltinFunction::Replace, [Value::Text(from), Value::Text(to)]) => {
             replace(evaluator, text, from, to, None)?
@@ -34,8 +39,8 @@ pub(super) fn call<'d>(
         }
         (BuiltinFunction::Format, [values]) if values.is_list() => {
             let values = values.elements().unwrap_or_default();
-            // A formatted number may have up to 100 digits.
-            evaluator.charge_alloc(text.len().saturating_add(values.len().saturating_mul(100)))?;
+            // Each value may be a number that is formatted with the greatest precision.
+            evaluator.charge_alloc(text.len().saturating_add(values.len().saturating_mul(MAX_PRECISION)))?;
             Value::text(formatted(text, &values)?)
         }
         (BuiltinFunction::EscapeKey, []) => Value::text(text.replace('~', "~0").replace('/', "~1")),
@@ -63,7 +68,9 @@ fn call_with_indices<'d>(
         (BuiltinFunction::IndexOf, [Value::Text(part), Value::Int(from)]) => {
             Value::Int(index_of(text, part, *from)?)
         }
-        (BuiltinFunction::LastIndexOf, [Value::Text(part)]) if text.len() < part.len() => Value::Int(-1),
+        (BuiltinFunction::LastIndexOf, [Value::Text(part)]) if text.len() < part.len() => {
+            Value::Int(NOT_FOUND)
+        }
         (BuiltinFunction::LastIndexOf, [Value::Text(part)]) => {
             // Only the empty string can start after the last character.
             let count = to_cel_int(text.chars().count());
@@ -170,9 +177,9 @@ fn index_of(text: &str, part: &str, from: i64) -> Result<i64, Failure> {
         return Ok(from);
     }
     let index = usize::try_from(from).map_err(|_| out_of_range_error(from))?;
-    let Some((start, _)) = text.char_indices().nth(index) else { return Ok(-1) };
+    let Some((start, _)) = text.char_indices().nth(index) else { return Ok(NOT_FOUND) };
     let found = text.get(start..).and_then(|rest| rest.find(part));
-    Ok(found.map_or(-1, |at| chars_before(text, start + at)))
+    Ok(found.map_or(NOT_FOUND, |at| chars_before(text, start + at)))
 }
 
 /// Returns the character index of the last occurrence of `part` at or before `to`, or -1.
@@ -181,9 +188,11 @@ fn last_index_of(text: &str, part: &str, to: i64) -> Result<i64, Failure> {
         return Ok(to);
     }
     let index = usize::try_from(to).map_err(|_| out_of_range_error(to))?;
-    let Some((start, _)) = text.char_indices().nth(index) else { return Ok(-1) };
+    let Some((start, _)) = text.char_indices().nth(index) else { return Ok(NOT_FOUND) };
+
+    // A match must start at or before `to`, but may extend past it.
     let end = start.saturating_add(part.len()).min(text.len());
     let end = text.floor_char_boundary(end);
     let found = text.get(..end).and_then(|front| front.rfind(part));
-    Ok(found.map_or(-1, |at| chars_before(text, at)))
+    Ok(found.map_or(NOT_FOUND, |at| chars_before(text, at)))
 }
