@@ -56,6 +56,13 @@ pub struct Proxy {
 
 type SyncHandler = Box<dyn FnMut(&Ruleset) + Send + Sync>;
 
+#[derive(PartialEq, Eq)]
+enum SyncOutcome {
+    Applied,
+    /// The sync failed, and is repeated after [`Config::retry_period`].
+    Retry,
+}
+
 /// How long startup waits for the ServiceCIDRs. A proxy without permission to list them runs without them.
 const SERVICE_CIDR_SYNC_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest interval between two syncs that sustained changes cause.
@@ -186,7 +193,7 @@ impl Proxy {
                 () = tokio::time::sleep_until(next_sync), if waiting => {
                     let is_initial = !self.status.borrow().ready;
                     let started = Instant::now();
-                    dirty = !self.sync(&mut tracker, &mut reporter).await?;
+                    dirty = self.sync(&mut tracker, &mut reporter).await? == SyncOutcome::Retry;
 
                     // The initial sync is not paced: its duration says nothing about the cost of a change.
                     let pause = if is_initial { Duration::ZERO } else { pacer.pause_after(started.elapsed()) };
@@ -273,8 +280,12 @@ impl Proxy {
         }
     }
 
-    /// Applies the current ruleset to the dataplane. Returns whether the sync succeeded.
-    async fn sync(&mut self, tracker: &mut ChangeTracker, reporter: &mut LimitReporter) -> Result<bool> {
+    /// Applies the current ruleset to the dataplane. Only permanent failures are returned as errors.
+    async fn sync(
+        &mut self,
+        tracker: &mut ChangeTracker,
+        reporter: &mut LimitReporter,
+    ) -> Result<SyncOutcome> {
         let started = Instant::now();
         if let Some(host_ports) = &self.host_ports {
             let host_ports = host_ports.borrow().clone();
@@ -298,7 +309,7 @@ impl Proxy {
             Err(error) if is_permanent(&error) => return Err(error),
             Err(error) => {
                 self.record_failure(&error);
-                return Ok(false);
+                return Ok(SyncOutcome::Retry);
             }
         };
 
@@ -311,7 +322,7 @@ impl Proxy {
         if let Some(health) = &mut self.health {
             health.update(tracker.compiler.health_checks(), &self.status.subscribe()).await;
         }
-        Ok(true)
+        Ok(SyncOutcome::Applied)
     }
 
     fn record_success(&self, services: usize, applied: SyncStats) {

@@ -20,6 +20,8 @@ use super::resolver::{DnsResolver, QueryResolution};
 const MAX_QUEUED: usize = 2048;
 /// The most datagrams that are read between two answers: about as many as the socket holds.
 const MAX_READS: usize = 256;
+/// The size of the buffer for a UDP query. The kernel cuts off a longer one.
+const MAX_QUERY_BYTES: usize = 4096;
 /// The pause after a failed `accept`.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
@@ -33,7 +35,7 @@ pub(super) async fn serve(udp: UdpSocket, tcp: TcpListener, resolver: Arc<DnsRes
 
 async fn serve_udp(socket: UdpSocket, resolver: Arc<DnsResolver>) {
     let socket = Arc::new(socket);
-    let mut buffer = [0; 4096];
+    let mut buffer = [0; MAX_QUERY_BYTES];
     let mut queue = QueryQueue::new(MAX_QUEUED);
     loop {
         if queue.is_empty() {
@@ -83,7 +85,10 @@ async fn answer_datagram(socket: &Arc<UdpSocket>, resolver: &DnsResolver, datagr
 
 fn encode(response: Message, limit: u16, timer: Option<RequestTimer>) -> Option<Vec<u8>> {
     let code = response.metadata.response_code;
-    let bytes = message::encode_response(response, limit)?;
+    let Some(bytes) = message::encode_response(response, limit) else {
+        tracing::debug!(?code, "failed to encode a DNS response, so the query stays unanswered");
+        return None;
+    };
     if let Some(timer) = timer {
         timer.finish(code, bytes.len());
     }

@@ -156,11 +156,15 @@ impl Records {
         self.outdated.extend(displaced.iter().map(ToString::to_string));
     }
 
-    /// Leaves staged changes of slices alone, unless the change has displaced another Service.
+    /// Rebuilds a Service's entry at once. If that moves another Service into or out of the namespace's share,
+    /// all outdated entries are rebuilt too; otherwise staged changes keep waiting for the next refresh.
     fn refresh_with_displaced(&mut self, name: &str) {
         let staged = self.outdated.len();
         self.refresh(name);
-        if self.outdated.len() > staged {
+
+        // `refresh` marks the Services that it displaces as outdated.
+        let has_displaced = self.outdated.len() > staged;
+        if has_displaced {
             self.refresh_outdated();
         }
     }
@@ -245,11 +249,19 @@ impl Records {
                     answers.extend(more);
                     return Answer::Records { answers, additionals };
                 }
-                // Report a missing or external name as such only if no CNAME was followed, since a CNAME
-                // record exists even when its target does not.
-                other if answers.is_empty() => return other,
-                Answer::Foreign => return Answer::Alias { answers, target: name },
-                Answer::NoName => break,
+                Answer::Foreign => {
+                    if answers.is_empty() {
+                        return Answer::Foreign;
+                    }
+                    return Answer::Alias { answers, target: name };
+                }
+                Answer::NoName => {
+                    if answers.is_empty() {
+                        return Answer::NoName;
+                    }
+                    // The CNAME records that led here exist even though their target does not.
+                    break;
+                }
             }
         }
         Answer::Records { answers, additionals: vec![] }

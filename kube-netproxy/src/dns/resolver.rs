@@ -114,6 +114,7 @@ impl Lookup<'_> {
         }
 
         let Some(target) = block.rewrite(&query.name) else {
+            // A block below the cluster domain takes precedence over the cluster's records.
             if block.is_below_cluster_domain {
                 return self.resolve_external(block, query);
             }
@@ -138,22 +139,29 @@ impl Lookup<'_> {
             return self.hosts_response(answers);
         }
         let answer = self.resolver.records.read().lookup(&query.name, query.query_type);
-        let (answers, additionals) = match answer {
-            Answer::Foreign => return self.resolve_external(block, query),
-            // Before the initial list, `NXDOMAIN` might be wrong, and clients would cache it.
-            _ if !self.resolver.synced.load(Ordering::Relaxed) => return self.server_failure(),
-            Answer::NoName => return self.resolve_missing_name(query),
-            Answer::Records { answers, additionals } => (answers, additionals),
-            Answer::Alias { answers, target }
-                if query.query_type != RecordType::CNAME && self.alias_depth < MAX_ALIAS_DEPTH =>
-            {
-                return self.follow_alias(answers, Query::query(target, query.query_type));
+
+        // Before the initial list, an answer such as `NXDOMAIN` might be wrong, and clients would cache it.
+        let is_cluster_name = !matches!(answer, Answer::Foreign);
+        if is_cluster_name && !self.resolver.synced.load(Ordering::Relaxed) {
+            return self.server_failure();
+        }
+
+        match answer {
+            Answer::Foreign => self.resolve_external(block, query),
+            Answer::NoName => self.resolve_missing_name(query),
+            Answer::Records { answers, additionals } => {
+                let mut response = self.cluster_response(ResponseCode::NoError, answers);
+                response.insert_additionals(additionals);
+                QueryResolution::Ready(response)
             }
-            Answer::Alias { answers, .. } => (answers, vec![]),
-        };
-        let mut response = self.cluster_response(ResponseCode::NoError, answers);
-        response.insert_additionals(additionals);
-        QueryResolution::Ready(response)
+            Answer::Alias { answers, target } => {
+                let asks_for_alias = query.query_type == RecordType::CNAME;
+                if asks_for_alias || self.alias_depth >= MAX_ALIAS_DEPTH {
+                    return QueryResolution::Ready(self.cluster_response(ResponseCode::NoError, answers));
+                }
+                self.follow_alias(answers, Query::query(target, query.query_type))
+            }
+        }
     }
 
     /// Resolves a name that the cluster's records do not cover.
@@ -163,11 +171,17 @@ impl Lookup<'_> {
             return self.refusal();
         }
 
-        let rule = block.forward_rule(&query.name).cloned();
         match block.lookup_hosts(&query) {
             Some(HostsAnswer::Records(answers)) => return self.hosts_response(answers),
-            None if rule.is_some() || block.is_default() => {}
-            _ => return self.server_failure(),
+            // There is no SOA record to send with `NXDOMAIN`.
+            Some(HostsAnswer::Unlisted) => return self.server_failure(),
+            None => {}
+        }
+
+        // Only the default block falls back to the configured upstreams. Any other needs a `forward` of its own.
+        let rule = block.forward_rule(&query.name).cloned();
+        if rule.is_none() && !block.is_default() {
+            return self.server_failure();
         }
 
         let dnssec_ok = self.request.edns.as_ref().is_some_and(|edns| edns.flags().dnssec_ok);
@@ -203,16 +217,24 @@ impl Lookup<'_> {
     fn resolve_missing_name(self, query: Query) -> QueryResolution {
         let nxdomain = self.cluster_response(ResponseCode::NXDomain, vec![]);
         let kind = query.query_type;
-        match self.search_cluster(&query) {
-            Some(SearchPathResult::Cluster(name)) if !self.forwarder.is_customized(&name, kind) => {
+        let Some(result) = self.search_cluster(&query) else { return QueryResolution::Ready(nxdomain) };
+
+        // After `NXDOMAIN`, the pod walks the rest of its search path itself.
+        match result {
+            SearchPathResult::Cluster(name) => {
+                // The custom rules apply when the pod asks for the name; the lookup below would bypass them.
+                if self.forwarder.is_customized(&name, kind) {
+                    return QueryResolution::Ready(nxdomain);
+                }
                 let answer = self.resolver.records.read().lookup(&name, kind);
                 let Answer::Records { answers, .. } = answer else { return QueryResolution::Ready(nxdomain) };
                 let found = self.cluster_response(ResponseCode::NoError, answers);
                 QueryResolution::Ready(autopath_response(query.name, name, found))
             }
-            Some(SearchPathResult::External(relative_name))
-                if self.forwarder.config.autopath == AutopathMode::All =>
-            {
+            SearchPathResult::External(relative_name) => {
+                if self.forwarder.config.autopath != AutopathMode::All {
+                    return QueryResolution::Ready(nxdomain);
+                }
                 let forwarder = self.forwarder.clone();
                 let request = self.request;
                 let client = self.client;
@@ -223,7 +245,6 @@ impl Lookup<'_> {
                     }
                 }))
             }
-            _ => QueryResolution::Ready(nxdomain),
         }
     }
 

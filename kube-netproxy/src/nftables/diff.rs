@@ -103,12 +103,14 @@ pub(super) struct ServiceTable {
     hairpin: BTreeSet<IpAddr>,
     /// Cluster IPs, each with its number of frontends.
     addresses: HashMap<IpAddr, usize>,
+    /// The elements of the verdict maps, which lead from a chain ID to its chain.
     chains: BTreeMap<DispatchTarget, RefCountedChain>,
     /// The numeric ID that the next new nftables chain gets.
     next_chain_id: u32,
-    /// Number of chains that no element refers to.
+    /// Number of entries of `chains` that no element refers to, kept so that a sync need not count them.
     idle_chains: usize,
-    classes: BTreeSet<BalancingChainSpec>,
+    /// The load-balancing chains in the kernel. Both verdict maps may lead to the same one.
+    balancing_chains: BTreeSet<BalancingChainSpec>,
 }
 
 /// A chain's ID and the number of elements that refer to it.
@@ -128,10 +130,11 @@ pub(super) struct ElementChangeCount {
 /// The chains and elements that one transaction adds and removes.
 #[derive(Debug, Default)]
 struct TransactionPlan {
-    classes: Vec<BalancingChainSpec>,
+    new_balancing_chains: Vec<BalancingChainSpec>,
+    /// The new elements of the verdict maps, each with its chain ID.
     chains: Vec<(DispatchTarget, u32)>,
     /// The unreferenced load-balancing chains that the transaction deletes.
-    unused_classes: BTreeSet<BalancingChainSpec>,
+    unused_balancing_chains: BTreeSet<BalancingChainSpec>,
     removed: BTreeMap<&'static str, EncodedElements>,
     added: BTreeMap<&'static str, EncodedElements>,
 }
@@ -147,7 +150,7 @@ impl ServiceTable {
             chains: BTreeMap::new(),
             next_chain_id: 0,
             idle_chains: 0,
-            classes: BTreeSet::new(),
+            balancing_chains: BTreeSet::new(),
         }
     }
 
@@ -307,10 +310,10 @@ impl ServiceTable {
 
     /// Adds a reference to a chain, creating it on first use, and returns its ID.
     fn acquire_chain(&mut self, chain: DispatchTarget, plan: &mut TransactionPlan) -> u32 {
-        if let Verdict::Goto(ServiceChain::Balance(class)) = chain.verdict
-            && self.classes.insert(class)
+        if let Verdict::Goto(ServiceChain::Balance(spec)) = chain.verdict
+            && self.balancing_chains.insert(spec)
         {
-            plan.classes.push(class);
+            plan.new_balancing_chains.push(spec);
         }
 
         let chain_ref = self.chains.entry(chain).or_insert_with(|| {
@@ -345,12 +348,12 @@ impl ServiceTable {
         self.idle_chains = 0;
 
         // A load-balancing chain goes once neither verdict map leads to it.
-        let unused = self.classes.extract_if(.., |class| {
-            let verdict = Verdict::Goto(ServiceChain::Balance(*class));
+        let unused = self.balancing_chains.extract_if(.., |spec| {
+            let verdict = Verdict::Goto(ServiceChain::Balance(*spec));
             !self.chains.contains_key(&DispatchTarget { map: map::CHAINS, verdict })
                 && !self.chains.contains_key(&DispatchTarget { map: map::TARGETS, verdict })
         });
-        plan.unused_classes = unused.collect();
+        plan.unused_balancing_chains = unused.collect();
     }
 
     /// Returns a deletion for each Service address and local endpoint in the table that is missing from `desired`.
@@ -493,8 +496,8 @@ impl TransactionPlan {
         for (map, elements) in &self.added {
             elements.write(NftMessageType::NewElements, map, writer);
         }
-        for class in &self.unused_classes {
-            writer.delete_chain(&class.to_string());
+        for spec in &self.unused_balancing_chains {
+            writer.delete_chain(&spec.to_string());
         }
 
         ElementChangeCount {
@@ -504,10 +507,10 @@ impl TransactionPlan {
     }
 
     fn write_chains(&mut self, layout: &TableLayout, writer: &mut TableWriter<'_>) {
-        for class in &self.classes {
-            let name = class.to_string();
+        for spec in &self.new_balancing_chains {
+            let name = spec.to_string();
             writer.chain(&name, None);
-            for rule in class.rules(layout) {
+            for rule in spec.rules(layout) {
                 writer.rule(&name, &rule);
             }
         }

@@ -91,12 +91,19 @@ pub(super) struct MapSpec<'a> {
     family: Family,
     key: &'static [KeyField],
     data: MapValueType,
-    /// Maximum number of elements of a dynamic map, which is filled from the packet path.
-    limit: Option<u32>,
-    /// Fixed capacity of a non-dynamic map; `None` lets the map grow.
-    size: Option<u32>,
-    /// Whether this is an interval set, with a range in every key field.
-    is_interval: bool,
+    kind: MapKind,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum MapKind {
+    /// Has exact keys, and grows as needed.
+    Growing,
+    /// Has exact keys, and is preallocated; see [`MapCapacity`].
+    Fixed { size: u32 },
+    /// Is filled from the packet path, with up to `size` elements that expire.
+    Dynamic { size: u32 },
+    /// Has a range in every key field.
+    Interval,
 }
 
 /// One field of a concatenated key.
@@ -149,7 +156,7 @@ fn encode_value_type(out: &mut AttributeWriter<'_>, fields: &[KeyField], family:
 
 impl<'a> MapSpec<'a> {
     fn new(name: &'a str, family: Family, key: &'static [KeyField], data: MapValueType) -> Self {
-        Self { name, family, key, data, limit: None, size: None, is_interval: false }
+        Self { name, family, key, data, kind: MapKind::Growing }
     }
 
     /// Defines a set of addresses.
@@ -184,19 +191,23 @@ impl<'a> MapSpec<'a> {
             Self::pairs(map::HAIRPIN, family),
             Self::addresses(map::ADDRESSES, family),
             Self::new(map::GUARDED, family, service, MapValueType::None),
-            Self { limit: Some(affinity_limit), ..affinity },
+            Self { kind: MapKind::Dynamic { size: affinity_limit }, ..affinity },
         ];
 
         for protocol in map::PROTOCOLS {
             let sources =
                 Self::new(map::sources(protocol), family, &[Address, Port, Address], MapValueType::None);
-            maps.push(Self { is_interval: true, ..sources });
+            maps.push(Self { kind: MapKind::Interval, ..sources });
         }
         maps
     }
 
+    /// Gives the map a fixed size, if `capacity` has one for it.
     pub(super) fn with_capacity(self, capacity: Option<MapCapacity>) -> Self {
-        Self { size: capacity.and_then(|capacity| capacity.size_of_map(self.name)), ..self }
+        match capacity.and_then(|capacity| capacity.size_of_map(self.name)) {
+            Some(size) => Self { kind: MapKind::Fixed { size }, ..self },
+            None => self,
+        }
     }
 
     fn encode(&self, id: u32, out: &mut AttributeWriter<'_>) {
@@ -204,11 +215,10 @@ impl<'a> MapSpec<'a> {
             MapValueType::None => 0,
             MapValueType::Verdict | MapValueType::Number | MapValueType::Endpoint => NFT_SET_MAP,
         };
-        if self.limit.is_some() {
-            set_flags |= NFT_SET_TIMEOUT | NFT_SET_EVAL;
-        }
-        if self.is_interval {
-            set_flags |= NFT_SET_INTERVAL | NFT_SET_CONCAT;
+        match self.kind {
+            MapKind::Growing | MapKind::Fixed { .. } => {}
+            MapKind::Dynamic { .. } => set_flags |= NFT_SET_TIMEOUT | NFT_SET_EVAL,
+            MapKind::Interval => set_flags |= NFT_SET_INTERVAL | NFT_SET_CONCAT,
         }
 
         out.string(NFTA_SET_NAME, self.name);
@@ -224,13 +234,16 @@ impl<'a> MapSpec<'a> {
             }
         }
 
-        if let Some(limit) = self.limit.or(self.size) {
-            out.nested(NFTA_SET_DESC, |desc| desc.put_u32(NFTA_SET_DESC_SIZE, limit));
-        }
-        if self.is_interval {
-            out.nested(NFTA_SET_DESC, |desc| {
-                desc.nested(NFTA_SET_DESC_CONCAT, |parts| self.encode_field_lengths(parts))
-            });
+        match self.kind {
+            MapKind::Growing => {}
+            MapKind::Fixed { size } | MapKind::Dynamic { size } => {
+                out.nested(NFTA_SET_DESC, |desc| desc.put_u32(NFTA_SET_DESC_SIZE, size));
+            }
+            MapKind::Interval => {
+                out.nested(NFTA_SET_DESC, |desc| {
+                    desc.nested(NFTA_SET_DESC_CONCAT, |parts| self.encode_field_lengths(parts))
+                });
+            }
         }
         out.put_u32(NFTA_SET_ID, id);
     }

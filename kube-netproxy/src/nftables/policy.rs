@@ -134,6 +134,12 @@ impl PolicyTableContents {
         self.senders.is_empty() && self.receivers.is_empty() && !has_remote_backends
     }
 
+    /// Whether an incremental update leads to `new`. Empty contents have no table in the kernel, so a change from or
+    /// to them creates or deletes it.
+    fn can_be_updated_to(&self, new: &Self) -> bool {
+        !self.is_empty() && !new.is_empty() && !self.is_mostly_stale(new)
+    }
+
     /// Whether so much of this table is unused in `new` that it should be rebuilt. Rules count too, since each
     /// change of a pod's policies leaves a chain with the rules of all of them behind.
     fn is_mostly_stale(&self, new: &Self) -> bool {
@@ -171,11 +177,7 @@ impl PolicyTable {
         }
 
         let mut writer = TableWriter { batch, family, table: POLICY_TABLE };
-        let old = self
-            .snapshot
-            .take()
-            .filter(|old| !old.is_empty() && !new.is_empty() && !old.is_mostly_stale(&new));
-        let Some(old) = old else {
+        let Some(old) = self.snapshot.take().filter(|old| old.can_be_updated_to(&new)) else {
             // Delete any previous table, including one left by an earlier process, in the same transaction.
             writer.new_table();
             writer.delete_table();
@@ -192,7 +194,9 @@ impl PolicyTable {
         for name in old.sets.keys() {
             new.sets.entry(name.clone()).or_default();
         }
-        let cost = change(&old, &new, &mut writer);
+        let cost = write_difference(&old, &new, &mut writer);
+
+        // Unreferenced chains stay in the kernel until the next rebuild, and must not be created twice.
         for (name, chain) in old.chains {
             new.chains.entry(name).or_insert(chain);
         }
@@ -231,7 +235,7 @@ fn create_table(
     }
 
     // The base chains come last, because they refer to sets.
-    let cost = change(&PolicyTableContents::default(), new, writer);
+    let cost = write_difference(&PolicyTableContents::default(), new, writer);
     create_base_chains(host, writer);
     cost
 }
@@ -293,7 +297,7 @@ fn accept_established_and_own(chain: &str, writer: &mut TableWriter<'_>) {
 /// Writes the difference between the old and new contents of the policy table. Removals come first, because
 /// changing a key's value is a removal followed by an addition. Chains and sets are created before the
 /// elements that refer to them.
-fn change(
+fn write_difference(
     old: &PolicyTableContents,
     new: &PolicyTableContents,
     writer: &mut TableWriter<'_>,

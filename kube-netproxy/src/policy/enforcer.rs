@@ -271,19 +271,22 @@ impl Enforcer {
     async fn process_deletions(&self, state: &mut EnforcerState) {
         let namespaces = Api::<Namespace>::all(self.client.clone());
         // One lookup serves all policies of a namespace, since new pods wait meanwhile.
-        let mut lookups = HashMap::new();
+        let mut lookups: HashMap<String, NamespaceState> = HashMap::new();
         for name in std::mem::take(&mut state.deleted) {
             let namespace = name.split_once('/').map_or("", |(namespace, _)| namespace);
             if !lookups.contains_key(namespace) {
-                let found = timeout(self.config.retry_period, namespaces.get_metadata_opt(namespace)).await;
+                let found = read_namespace_state(&namespaces, namespace, self.config.retry_period).await;
                 lookups.insert(namespace.to_owned(), found);
             }
-            match lookups.get(namespace) {
-                Some(Ok(Ok(Some(object)))) if object.metadata.deletion_timestamp.is_none() => {
-                    state.policies.send_modify(|policies| policies.remove_policy(&name));
+            let namespace_state = lookups[namespace];
+            match namespace_state {
+                NamespaceState::Active => {
+                    state.policies.send_modify(|policies| policies.remove_policy(&name))
                 }
-                Some(Ok(Ok(_))) => state.policies.send_modify(|policies| policies.retire_policy(&name)),
-                _ => {
+                NamespaceState::Deleted => {
+                    state.policies.send_modify(|policies| policies.retire_policy(&name))
+                }
+                NamespaceState::Unknown => {
                     tracing::debug!(
                         policy = name,
                         "a deleted policy stays enforced until its namespace can be read"
@@ -291,6 +294,33 @@ impl Enforcer {
                     state.deleted.insert(name);
                 }
             }
+        }
+    }
+}
+
+/// The state of a deleted policy's namespace, according to the API server.
+#[derive(Clone, Copy)]
+enum NamespaceState {
+    Active,
+    /// The namespace is terminating or gone.
+    Deleted,
+    /// The lookup failed or timed out.
+    Unknown,
+}
+
+async fn read_namespace_state(namespaces: &Api<Namespace>, name: &str, limit: Duration) -> NamespaceState {
+    let Ok(result) = timeout(limit, namespaces.get_metadata_opt(name)).await else {
+        tracing::debug!(namespace = name, "timed out reading the namespace of a deleted policy");
+        return NamespaceState::Unknown;
+    };
+    match result {
+        Ok(found) => {
+            let is_active = found.is_some_and(|namespace| namespace.metadata.deletion_timestamp.is_none());
+            if is_active { NamespaceState::Active } else { NamespaceState::Deleted }
+        }
+        Err(error) => {
+            tracing::debug!(namespace = name, %error, "failed to read the namespace of a deleted policy");
+            NamespaceState::Unknown
         }
     }
 }
@@ -453,14 +483,15 @@ fn is_cached(event: &Event<WatchedObject>, policies: &Policies) -> bool {
 
 /// Whether an event can change the verdict for a pod that exists. Most pods change in namespaces without policies.
 fn concerns_policies(event: &Event<WatchedObject>, kind: ResourceKind, policies: &Policies) -> bool {
-    match (kind, event) {
-        (ResourceKind::Policy, _) => true,
-        (ResourceKind::Pod, Event::Applied(pod)) => {
+    match kind {
+        ResourceKind::Policy => true,
+        ResourceKind::Pod => {
+            let Event::Applied(pod) = event else { return false };
             let namespace = pod.metadata().namespace.as_deref().unwrap_or_default();
             policies.policies_in_namespace(namespace).next().is_some()
         }
-        (ResourceKind::Pod, _) => false,
-        _ => !policies.policies.is_empty(),
+        // A policy of any namespace may have these as peers.
+        ResourceKind::Namespace | ResourceKind::Slice | ResourceKind::Node => !policies.policies.is_empty(),
     }
 }
 

@@ -3,12 +3,14 @@
 //! The proxies of all nodes count as one pod that has the addresses of all nodes, so that a request gets the same
 //! answer wherever it enters the cluster.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, LazyLock};
 
 use k8s_openapi::api::core::v1::Node;
-use serde_json::json;
+use k8s_openapi::api::networking::v1::{NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::budget::RuleBudget;
 use super::builtin::{INGRESS_APP_LABEL, INGRESS_LABELS, NAMESPACE, builtin_pod};
@@ -152,14 +154,28 @@ impl Policies {
 
 fn rule_to_add(protocol: Protocol, port: u16) -> String {
     let (key, value) = INGRESS_APP_LABEL;
-    let peer = json!({
-        "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": NAMESPACE}},
-        "podSelector": {"matchLabels": {key: value}},
-    });
+    let peer = NetworkPolicyPeer {
+        namespace_selector: Some(label_selector("kubernetes.io/metadata.name", NAMESPACE)),
+        pod_selector: Some(label_selector(key, value)),
+        ip_block: None,
+    };
+
     let protocol = match protocol {
         Protocol::Tcp => "TCP",
         Protocol::Udp => "UDP",
         Protocol::Sctp => "SCTP",
     };
-    json!({"from": [peer], "ports": [{"port": port, "protocol": protocol}]}).to_string()
+    let port = NetworkPolicyPort {
+        port: Some(IntOrString::Int(port.into())),
+        protocol: Some(protocol.to_owned()),
+        end_port: None,
+    };
+
+    let rule = NetworkPolicyIngressRule { from: Some(vec![peer]), ports: Some(vec![port]) };
+    serde_json::to_string(&rule).expect("the rule's only maps are labels, whose keys are strings")
+}
+
+fn label_selector(key: &str, value: &str) -> LabelSelector {
+    let labels = BTreeMap::from([(key.to_owned(), value.to_owned())]);
+    LabelSelector { match_labels: Some(labels), match_expressions: None }
 }

@@ -48,7 +48,9 @@ impl CustomRules {
                         rules.add_server(block, cluster_domain, &mut parser);
                     }
                 }
-                (Some("override" | "server"), Err(error)) => parser.report(error.line, error.message),
+                (Some("override" | "server"), Err(error)) => {
+                    parser.report(error.line, format!("the key is ignored: {}", error.kind));
+                }
                 _ => {}
             }
         }

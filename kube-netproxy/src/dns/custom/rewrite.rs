@@ -40,17 +40,18 @@ impl RewriteRule {
             [mode @ ("continue" | "stop"), rule @ ..] => (*mode == "continue", rule),
             rule => (false, rule),
         };
-        let (kind, from, to, options) = match rule {
-            [
-                "name",
-                kind @ ("exact" | "prefix" | "suffix" | "substring" | "regex"),
-                from,
-                to,
-                options @ ..,
-            ] => (*kind, *from, *to, options),
-            ["name", from, to, options @ ..] => ("exact", *from, *to, options),
-            _ => return Err(DirectiveError::Usage(USAGE)),
+        let ["name", arguments @ ..] = rule else { return Err(DirectiveError::Usage(USAGE)) };
+
+        // The kind of match is optional. Of only two words, the first is FROM, even if it is also a keyword.
+        let (kind, arguments) = if let [keyword, rest @ ..] = arguments
+            && rest.len() >= 2
+            && let Some(kind) = MatchKind::from_keyword(keyword)
+        {
+            (kind, rest)
+        } else {
+            (MatchKind::Exact, arguments)
         };
+        let [from, to, options @ ..] = arguments else { return Err(DirectiveError::Usage(USAGE)) };
         if !matches!(options, [] | ["answer", "auto"] | ["answer", "name", _, _]) {
             return Err(DirectiveError::UnsupportedAnswer);
         }
@@ -75,16 +76,39 @@ impl RewriteRule {
     }
 }
 
+/// The keyword that says how a rule's FROM is compared with a name.
+#[derive(Clone, Copy)]
+enum MatchKind {
+    Exact,
+    Prefix,
+    Suffix,
+    Substring,
+    Regex,
+}
+
+impl MatchKind {
+    fn from_keyword(word: &str) -> Option<Self> {
+        match word {
+            "exact" => Some(Self::Exact),
+            "prefix" => Some(Self::Prefix),
+            "suffix" => Some(Self::Suffix),
+            "substring" => Some(Self::Substring),
+            "regex" => Some(Self::Regex),
+            _ => None,
+        }
+    }
+}
+
 impl NamePattern {
-    fn parse(kind: &str, text: &str) -> Result<Self, DirectiveError> {
+    fn parse(kind: MatchKind, text: &str) -> Result<Self, DirectiveError> {
         Ok(match kind {
-            "prefix" => Self::Prefix(qualified(text)),
-            "suffix" => Self::Suffix(qualified(text)),
-            "substring" => Self::Substring(qualified(text)),
-            "regex" => {
+            MatchKind::Exact => Self::Exact(parse_name(text)?.to_ascii()),
+            MatchKind::Prefix => Self::Prefix(qualified(text)),
+            MatchKind::Suffix => Self::Suffix(qualified(text)),
+            MatchKind::Substring => Self::Substring(qualified(text)),
+            MatchKind::Regex => {
                 Self::Regex(RegexBuilder::new(text).unicode(false).size_limit(REGEX_SIZE_LIMIT).build()?)
             }
-            _ => Self::Exact(parse_name(text)?.to_ascii()),
         })
     }
 }

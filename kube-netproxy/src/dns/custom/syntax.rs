@@ -15,7 +15,20 @@ pub(super) struct Directive {
 #[derive(Debug)]
 pub(super) struct SyntaxError {
     pub(super) line: usize,
-    pub(super) message: &'static str,
+    pub(super) kind: SyntaxErrorKind,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SyntaxErrorKind {
+    #[error("it is not UTF-8 text")]
+    NotText,
+    /// A block follows no directive, or is nested too deeply.
+    #[error("unexpected {{")]
+    UnexpectedOpeningBrace,
+    #[error("unexpected }}")]
+    UnexpectedClosingBrace,
+    #[error("this {{ is not closed")]
+    UnclosedBlock,
 }
 
 impl Directive {
@@ -31,7 +44,7 @@ impl Directive {
 pub(super) fn parse(text: &str) -> Result<Vec<Directive>, SyntaxError> {
     // A ConfigMap that was created from files has their byte order marks.
     let Ok(text) = kube_shared_base::text::decode(text) else {
-        return Err(SyntaxError { line: 1, message: "the key is ignored: it is not UTF-8 text" });
+        return Err(SyntaxError { line: 1, kind: SyntaxErrorKind::NotText });
     };
 
     let mut parent = Directive::default();
@@ -48,23 +61,24 @@ pub(super) fn parse(text: &str) -> Result<Vec<Directive>, SyntaxError> {
             push_directive(&mut parent, line, take(&mut words));
             if word == "}" {
                 let Some(outer) = ancestors.pop() else {
-                    return Err(SyntaxError { line, message: "the key is ignored: unexpected }" });
+                    return Err(SyntaxError { line, kind: SyntaxErrorKind::UnexpectedClosingBrace });
                 };
                 let closed = std::mem::replace(&mut parent, outer);
                 parent.block.push(closed);
-            } else {
-                let opened = match parent.block.pop() {
-                    Some(opened) if ancestors.len() < MAX_DEPTH => opened,
-                    _ => return Err(SyntaxError { line, message: "the key is ignored: unexpected {" }),
-                };
+            } else if ancestors.len() < MAX_DEPTH
+                && let Some(opened) = parent.block.pop()
+            {
+                // The last directive is the parent until its block is closed.
                 ancestors.push(std::mem::replace(&mut parent, opened));
+            } else {
+                return Err(SyntaxError { line, kind: SyntaxErrorKind::UnexpectedOpeningBrace });
             }
         }
         push_directive(&mut parent, line, words);
     }
 
     if !ancestors.is_empty() {
-        return Err(SyntaxError { line: parent.line, message: "the key is ignored: this { is not closed" });
+        return Err(SyntaxError { line: parent.line, kind: SyntaxErrorKind::UnclosedBlock });
     }
     Ok(parent.block)
 }

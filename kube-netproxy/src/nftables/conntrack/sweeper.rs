@@ -23,9 +23,17 @@ pub(in crate::nftables) struct ConntrackSweeper(Arc<SweeperState>);
 struct SweeperState {
     socket: Mutex<NetfilterSocket>,
     worker: WorkerThread,
-    /// The changed Service addresses whose conntrack entries the next sweep checks; `None` while no sweep
-    /// task is running.
-    pending: Mutex<Option<ChangedFrontends>>,
+    task: Mutex<SweepTask>,
+}
+
+/// The state of the background task, of which there is at most one.
+#[derive(Debug)]
+enum SweepTask {
+    Stopped,
+    Running {
+        /// The changed frontends whose conntrack entries the next sweep checks.
+        queued: ChangedFrontends,
+    },
 }
 
 impl ConntrackSweeper {
@@ -34,51 +42,51 @@ impl ConntrackSweeper {
         Ok(Self(Arc::new(SweeperState {
             socket: Mutex::new(NetfilterSocket::open()?),
             worker: WorkerThread::default(),
-            pending: Mutex::new(None),
+            task: Mutex::new(SweepTask::Stopped),
         })))
     }
 
     /// Schedules a sweep for the remaining stale entries. Requires a tokio runtime.
     pub(in crate::nftables) fn schedule(&self, stale: StaleConntrackEntries) {
-        let mut next = self.0.pending.lock();
-        match next.as_mut() {
-            // A sweep task is already running, so update the Service addresses in its queue to their latest state.
-            Some(next) => {
-                for (key, now) in stale.frontends {
-                    if stale.needs_sweep || next.contains_key(&key) {
-                        next.insert(key, now);
-                    }
+        let mut task = self.0.task.lock();
+        if let SweepTask::Running { queued } = &mut *task {
+            for (key, frontend) in stale.frontends {
+                // A queued frontend is updated even if this change needs no sweep, or the connections to its new
+                // endpoints would count as stale.
+                if stale.needs_sweep || queued.contains_key(&key) {
+                    queued.insert(key, frontend);
                 }
             }
-            None if stale.needs_sweep && !stale.frontends.is_empty() => {
-                *next = Some(stale.frontends);
-                tokio::spawn(self.clone().run());
-            }
-            None => {}
+        } else if stale.needs_sweep && !stale.frontends.is_empty() {
+            *task = SweepTask::Running { queued: stale.frontends };
+            tokio::spawn(self.clone().run());
         }
     }
 
     /// Scans the conntrack table for stale entries until no changed Service addresses are queued.
     async fn run(self) {
-        while let Some(frontends) = self.take_pending() {
+        while let Some(frontends) = self.take_queued_or_stop() {
             let shared = self.0.clone();
             let sweep = move || delete_stale(&mut shared.socket.lock(), &frontends);
             if self.0.worker.run(sweep).await.is_none() {
-                self.0.pending.lock().take();
+                tracing::debug!("a conntrack sweep panicked, so the queued frontends are not checked");
+                *self.0.task.lock() = SweepTask::Stopped;
                 return;
             }
             tokio::time::sleep(SWEEP_INTERVAL).await;
         }
     }
 
-    fn take_pending(&self) -> Option<ChangedFrontends> {
-        let mut next = self.0.pending.lock();
-        let queued = next.take()?;
-        if queued.is_empty() {
-            return None;
+    /// Takes the queue or, if it is empty, marks the task as stopped. One lock covers both, so that `schedule`
+    /// never queues work for a task that is about to end.
+    fn take_queued_or_stop(&self) -> Option<ChangedFrontends> {
+        let mut task = self.0.task.lock();
+        if let SweepTask::Running { queued } = &mut *task
+            && !queued.is_empty()
+        {
+            return Some(std::mem::take(queued));
         }
-        // An empty queue tells `schedule` that this task is still running.
-        *next = Some(ChangedFrontends::new());
-        Some(queued)
+        *task = SweepTask::Stopped;
+        None
     }
 }
