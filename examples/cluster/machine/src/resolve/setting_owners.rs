@@ -62,9 +62,10 @@ pub(super) fn merge(
     let mut notes = Vec::new();
     let earlier = owners.remove(node).unwrap_or_default();
 
-    // Both maps have every setting, so they iterate in the same order.
-    let defaults = ResolvedSettings::default().values();
-    for ((setting, value), default) in values.iter_mut().zip(defaults.into_values()) {
+    let mut defaults = ResolvedSettings::default().values();
+    for (setting, value) in &mut values {
+        let default = defaults.remove(setting.as_str()).unwrap_or_default();
+        // The placeholder for an earlier release's settings is no machine, and so overrides nobody.
         let other_owner = owners.iter().find(|(owner, theirs)| {
             !owner.starts_with(LEGACY_OWNER_PREFIX) && theirs.get(setting) == Some(value)
         });
@@ -91,11 +92,14 @@ pub(super) fn merge(
     }
 
     owners.insert(node.to_owned(), declared.clone());
-    SettingsMergeResult {
-        settings: serde_json::from_value(json!(values)).unwrap_or_else(|_| stored.clone()),
-        owners,
-        notes,
-    }
+    let settings = match serde_json::from_value(json!(values)) {
+        Ok(settings) => settings,
+        Err(error) => {
+            tracing::debug!(%error, "the merged settings are malformed, so the stored ones stay");
+            stored.clone()
+        }
+    };
+    SettingsMergeResult { settings, owners, notes }
 }
 
 #[cfg(test)]

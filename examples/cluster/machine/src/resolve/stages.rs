@@ -8,8 +8,7 @@ use kube_store::Store;
 
 use super::resolved_machine::ResolvedMachine;
 use super::settings::{SettingSources, SettingsSpec};
-use super::specs::NodeKind;
-use super::specs::{DataDirSpec, EncryptionSpec};
+use super::specs::{DataDirSpec, EncryptionSpec, NodeKind};
 use super::stored::{as_member, with_join_record, with_membership};
 use super::{custom_runtime, ranges, rollout, settings};
 use crate::config::store_spec::StoreSpec;
@@ -68,7 +67,8 @@ impl AwaitingCidrs {
         store: Option<&dyn Store>,
         progress: &Progress,
     ) -> Result<(AwaitingSettings, bool), Failure> {
-        let (config, is_first_start) = ranges::resolve_and_save(&self.config, store, progress).await?;
+        let ranges::CidrResolution { config, is_first_start } =
+            ranges::resolve_and_save(&self.config, store, progress).await?;
         Ok((AwaitingSettings { config, inherited: None }, is_first_start))
     }
 }

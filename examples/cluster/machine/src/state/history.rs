@@ -148,17 +148,26 @@ impl DataDirState {
 
     /// Writes the state of a starting machine. A full disk is no error if the stored state misleads no later start.
     pub(crate) fn write_at_start(&self, dir: &Path) -> Result<(), Failure> {
-        let mut stored = Self::read(dir)?;
-        stored.had_external_store = stored.has_external_objects();
-        stored.is_ready = self.is_ready;
-        stored.program.clone_from(&self.program);
-        stored.cluster = stored.cluster.or(self.cluster.clone());
-        stored.refusal.clone_from(&self.refusal);
-
+        let stored = Self::read(dir)?;
         match self.write(dir) {
-            Err(error) if is_disk_full(&error) && stored == *self && stored.format == FORMAT => Ok(()),
+            Err(error) if is_disk_full(&error) && stored.can_stand_in_for(self) => Ok(()),
             written => written,
         }
+    }
+
+    /// Whether this stored state has the current format, and differs from `new` only in what may stay stale.
+    fn can_stand_in_for(&self, new: &Self) -> bool {
+        let refreshed = Self {
+            // These describe only the latest run, and not the data.
+            is_ready: new.is_ready,
+            program: new.program.clone(),
+            refusal: new.refusal.clone(),
+            // These may be unset in the stored state, but a value that is set must match.
+            had_external_store: self.has_external_objects(),
+            cluster: self.cluster.clone().or_else(|| new.cluster.clone()),
+            ..self.clone()
+        };
+        self.format == FORMAT && refreshed == *new
     }
 
     pub(crate) async fn update_once_disk_has_room(
@@ -204,7 +213,7 @@ impl DataDirState {
             "if other control plane nodes run, `cluster leave --force` and join again; if none is left, \
              `cluster restore FILE`"
                 .to_owned()
-        } else if lost == "store" {
+        } else if lost == LostEntry::Store {
             format!(
                 "`cluster restore FILE`, or delete {file} and the store's remaining files to start with a new one"
             )
@@ -213,25 +222,46 @@ impl DataDirState {
         };
         Err(ErrorKind::DataLoss.because(format!(
             "{} is lost, and a cluster has run here: mount its disk; or {remedy}",
-            dir.join(lost).display()
+            dir.join(lost.path()).display()
         )))
     }
 
     /// Returns the lost entry that a start would silently create anew.
-    fn lost_entry(&self, dir: &Path, is_member: bool) -> Option<&'static str> {
+    fn lost_entry(&self, dir: &Path, is_member: bool) -> Option<LostEntry> {
         let has_ca = |pki: &str| ["ca.crt", "ca.key"].iter().any(|file| dir.join(pki).join(file).exists());
         let had_keys = self.keys.is_some();
 
         if !store::exists(dir) {
-            Some("store")
+            Some(LostEntry::Store)
         } else if had_keys && !has_ca("pki") {
-            Some("pki")
+            Some(LostEntry::ClusterCa)
         } else if had_keys && !dir.join("pki/sa.key").exists() {
-            Some("pki/sa.key")
+            Some(LostEntry::ServiceAccountKey)
         } else if had_keys && is_member && !has_ca("pki/etcd") {
-            Some("pki/etcd")
+            Some(LostEntry::EtcdCa)
         } else {
             None
+        }
+    }
+}
+
+/// A part of the data directory that an earlier start had, and that is missing.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LostEntry {
+    Store,
+    ClusterCa,
+    ServiceAccountKey,
+    EtcdCa,
+}
+
+impl LostEntry {
+    /// Returns the path relative to the data directory.
+    fn path(self) -> &'static str {
+        match self {
+            Self::Store => "store",
+            Self::ClusterCa => "pki",
+            Self::ServiceAccountKey => "pki/sa.key",
+            Self::EtcdCa => "pki/etcd",
         }
     }
 }

@@ -32,6 +32,25 @@ pub(crate) struct EncryptionKey {
     secret: String,
 }
 
+/// The part of a generated EncryptionConfiguration that holds the keys.
+#[derive(Deserialize)]
+struct EncryptionConfiguration {
+    resources: Vec<ResourceConfiguration>,
+}
+
+#[derive(Deserialize)]
+struct ResourceConfiguration {
+    providers: Vec<Provider>,
+}
+
+/// The providers that a generated configuration uses.
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Provider {
+    Secretbox { keys: Vec<EncryptionKey> },
+    Identity {},
+}
+
 pub(crate) fn random<const N: usize>() -> Result<[u8; N], Failure> {
     Ok(ring::rand::generate(&ring::rand::SystemRandom::new())
         .map_err(|_| "failed to generate random bytes")?
@@ -72,18 +91,22 @@ impl Keyring {
     pub(crate) fn from_configuration(pki: &Path) -> Option<Self> {
         let text = std::fs::read_to_string(pki.join(CONFIGURATION)).ok()?;
         let found: Value = serde_json::from_str(&text).ok()?;
-        let providers = &found["resources"][0]["providers"];
+        let configuration = EncryptionConfiguration::deserialize(&found).ok()?;
+        let providers = configuration.resources.first()?.providers.as_slice();
 
         // A key is active only if `secretbox` comes before `identity`.
-        let mut keyring = Self::default();
-        if let Ok(keys) = Vec::<EncryptionKey>::deserialize(&providers[0]["secretbox"]["keys"]) {
-            keyring.active = keys.first().map(|key| key.name.clone());
-            keyring.keys = keys;
-        } else if let Ok(keys) = Vec::<EncryptionKey>::deserialize(&providers[1]["secretbox"]["keys"]) {
-            keyring.keys = keys;
-        }
+        let keyring = match providers {
+            [Provider::Secretbox { keys }, ..] => {
+                let active = keys.first().map(|key| key.name.clone());
+                Self { keys: keys.clone(), active, ..Self::default() }
+            }
+            [Provider::Identity {}, Provider::Secretbox { keys }] => {
+                Self { keys: keys.clone(), ..Self::default() }
+            }
+            _ => Self::default(),
+        };
 
-        // The order of the fields depends on the build's features.
+        // The order of the fields depends on the build's features, so the texts are compared by length and value.
         let generated = keyring.configuration();
         let is_same =
             generated.len() == text.len() && serde_json::from_str::<Value>(&generated).ok()? == found;

@@ -120,13 +120,19 @@ pub(crate) fn apply(mut machine: MachineConfig) -> MachineConfig {
         return machine;
     }
 
-    let recorded = match (&machine.node.runtime, LastRuntime::read(&machine.data_dir)) {
-        (None, Some(LastRuntime::Known(runtime)))
-        | (Some(RuntimeChoice::Auto), Some(LastRuntime::Known(runtime @ RuntimeChoice::Cri(_)))) => runtime,
-        (None, Some(LastRuntime::Rootless)) => RuntimeChoice::Rootless,
-        _ => return machine,
+    let recorded = match LastRuntime::read(&machine.data_dir) {
+        Some(LastRuntime::Known(runtime)) => runtime,
+        Some(LastRuntime::Rootless) => RuntimeChoice::Rootless,
+        // No value of `--runtime` stands for these. `check` refuses to abandon their pods.
+        Some(LastRuntime::UnknownCri | LastRuntime::Custom(_)) | None => return machine,
     };
-    machine.node.runtime = Some(recorded);
+
+    // `--runtime auto` chooses again, unless the pods are in a CRI runtime.
+    let is_auto = machine.node.runtime == Some(RuntimeChoice::Auto);
+    let stays_on_cri = is_auto && matches!(recorded, RuntimeChoice::Cri(_));
+    if machine.node.runtime.is_none() || stays_on_cri {
+        machine.node.runtime = Some(recorded);
+    }
     machine
 }
 
@@ -222,8 +228,11 @@ pub(crate) fn save(dir: &Path, runtime: &RuntimeChoice) -> Result<(), Failure> {
 
 /// Like [`save`], for a runtime from the caller's code.
 pub(crate) fn save_custom(dir: &Path, opened: &OpenedRuntime) -> Result<(), Failure> {
+    if opened.is_simulated {
+        return save(dir, &RuntimeChoice::Fake);
+    }
+
     match &opened.name {
-        _ if opened.is_simulated => save(dir, &RuntimeChoice::Fake),
         Some(name) => write(dir, format!("{CUSTOM_PREFIX}{name}"), BTreeSet::new()),
         None => write(dir, REPLACED_FAKE.to_owned(), BTreeSet::new()),
     }

@@ -366,7 +366,13 @@ async fn read_store(store: &dyn kube_store::Store) -> Result<Option<PublishedSet
     let kubelet = KUBELET.peek_in(store).await?;
 
     let (Some(cluster), Some(kubelet)) = (cluster, kubelet) else { return Ok(None) };
-    Ok(PublishedSettings::read(&cluster, &kubelet).ok())
+    match PublishedSettings::read(&cluster, &kubelet) {
+        Ok(settings) => Ok(Some(settings)),
+        Err(error) => {
+            tracing::debug!(%error, "ignoring the settings in the store, because they are malformed");
+            Ok(None)
+        }
+    }
 }
 
 pub(crate) fn save(dir: &Path, settings: &PublishedSettings) -> Result<(), Failure> {

@@ -37,17 +37,22 @@ pub(crate) async fn check_custom(spec: &StoreSpec) -> Result<(), Failure> {
 
 /// Returns the entry that holds or stands for the cluster's objects, if they are in a built-in kind of store.
 fn previous_store(dir: &Path) -> Result<Option<PathBuf>, Failure> {
-    let is_external = DataDirState::read(dir)?.external_store;
+    if DataDirState::read(dir)?.external_store {
+        match DataDirRecord::read(dir).and_then(|record| record.store).as_deref() {
+            // An external etcd has no files here, so the state file stands for it.
+            Some(ETCD) => return Ok(Some(dir.join(history::FILE))),
+            // An earlier release did not record whether an external store was a custom one.
+            Some(CUSTOM) | None => return Ok(None),
+            // The last store that opened was a local one, so its files decide.
+            Some(_) => {}
+        }
+    }
 
-    let entry = match DataDirRecord::read(dir).and_then(|record| record.store).as_deref() {
-        Some(ETCD) if is_external => history::FILE,
-        // An earlier release did not record whether an external store was a custom one.
-        Some(CUSTOM) | None if is_external => return Ok(None),
-        _ if !exists(dir) => return Ok(None),
-        _ if dir.join("rocksdb/CURRENT").exists() => "rocksdb",
-        _ => "store",
-    };
-    Ok(Some(dir.join(entry)))
+    if !exists(dir) {
+        return Ok(None);
+    }
+    let engine_dir = if dir.join("rocksdb/CURRENT").exists() { "rocksdb" } else { "store" };
+    Ok(Some(dir.join(engine_dir)))
 }
 
 /// Whether the last start is known to have used an external etcd.
@@ -57,14 +62,17 @@ pub(crate) fn was_etcd(dir: &Path) -> bool {
 
 /// Records the kind of store, once it has opened. `state.json` guards the store even if this fails.
 pub(crate) fn save(spec: &StoreSpec) {
-    let kind = match spec.kind {
-        _ if spec.custom.is_some() => CUSTOM,
+    let kind = if spec.custom.is_some() { CUSTOM } else { built_in_name(&spec.kind) };
+    if let Err(error) = DataDirRecord::update(&spec.data_dir, |record| record.store = Some(kind.into())) {
+        tracing::warn!(%error, "failed to record the kind of store, so the previous record stays");
+    }
+}
+
+fn built_in_name(kind: &StoreChoice) -> &'static str {
+    match kind {
         StoreChoice::Memory => "memory",
         StoreChoice::Embedded => "embedded",
         StoreChoice::RocksDb => "rocksdb",
         StoreChoice::Etcd(_) => ETCD,
-    };
-    if let Err(error) = DataDirRecord::update(&spec.data_dir, |record| record.store = Some(kind.into())) {
-        tracing::warn!(%error, "failed to record the kind of store");
     }
 }

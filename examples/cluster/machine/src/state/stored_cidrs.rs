@@ -4,11 +4,13 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use ipnet::IpNet;
+use k8s_openapi::api::core::v1::{NodeSpec, ServiceSpec};
+use k8s_openapi::api::networking::v1::ServiceCIDRSpec;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::json_file;
 use kube_store::Store;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::settings;
 use super::store::peek;
@@ -100,18 +102,20 @@ impl StoredCidrs {
     /// Reads the CIDRs directly from the store, because data directories of format versions 1 and 2 have no
     /// `ranges.json`. The API server cannot be queried, since it needs the Service CIDR to start.
     async fn from_store(machine: &MachineConfig, store: &dyn Store) -> Result<Self, Failure> {
-        let service = peek(store, "core/services/default/kubernetes").await?;
-        let node = peek(store, &format!("core/nodes/{}", machine.node_name())).await?;
+        let service: ServiceSpec = peek_spec(store, "core/services/default/kubernetes").await?;
+        let node: NodeSpec = peek_spec(store, &format!("core/nodes/{}", machine.node_name())).await?;
         let kubeadm_config = peek(store, "core/configmaps/kube-system/kubeadm-config").await?;
-        let service_cidr = peek(store, "networking.k8s.io/servicecidrs/kubernetes").await?;
+        let service_cidr: ServiceCIDRSpec =
+            peek_spec(store, "networking.k8s.io/servicecidrs/kubernetes").await?;
 
         let in_use = PerCidrKind {
-            services: address_in(&service["spec"]["clusterIP"]),
-            pods: address_in(&node["spec"]["podCIDR"]),
+            services: service.cluster_ip.as_deref().and_then(address_in),
+            pods: node.pod_cidr.as_deref().and_then(address_in),
             load_balancers: None,
         };
         let Some(published) = settings::from_kubeadm_config(kubeadm_config) else {
-            let services = service_cidr["spec"]["cidrs"][0].as_str().and_then(|cidr| cidr.parse().ok());
+            let cidrs = service_cidr.cidrs.unwrap_or_default();
+            let services = cidrs.first().and_then(|cidr| cidr.parse().ok());
             let ranges = PerCidrKind { services, pods: None, load_balancers: None };
             return Ok(Self { ranges, in_use, ..Self::default() });
         };
@@ -137,9 +141,15 @@ impl StoredCidrs {
     }
 }
 
+/// Reads the spec of a stored object. That of a missing or encrypted object is empty.
+async fn peek_spec<S: DeserializeOwned + Default>(store: &dyn Store, path: &str) -> Result<S, Failure> {
+    let object = peek(store, path).await?;
+    Ok(S::deserialize(&object["spec"]).unwrap_or_default())
+}
+
 /// Parses an IP address, or the address part of a CIDR.
-fn address_in(value: &Value) -> Option<IpAddr> {
-    value.as_str()?.split('/').next()?.parse().ok()
+fn address_in(text: &str) -> Option<IpAddr> {
+    text.split('/').next()?.parse().ok()
 }
 
 /// Returns the first CIDR after `flag` in a static pod's manifest.

@@ -17,6 +17,10 @@ use crate::flags::{serving_flags, stock_flags};
 use crate::network::health::zpages;
 use crate::system::home;
 
+// Upstream's default ports of kube-proxy, for a bind address that names only an IP.
+const PROXY_HEALTHZ_PORT: u16 = 10256;
+const PROXY_METRICS_PORT: u16 = 10249;
+
 /// The flags of one component that `cluster` accepts through `--COMPONENT-arg`.
 #[derive(Debug)]
 pub struct ComponentFlagSet {
@@ -38,9 +42,9 @@ pub struct ProxyOptions {
     pub masquerade_all: Option<bool>,
     #[arg(long, value_parser = clap::value_parser!(u8).range(..32))]
     pub iptables_masquerade_bit: Option<u8>,
-    #[arg(long, default_value = "127.0.0.1:10256", value_parser = |text: &str| socket_address(text, 10256))]
+    #[arg(long, default_value = "127.0.0.1:10256", value_parser = |text: &str| socket_address(text, PROXY_HEALTHZ_PORT))]
     pub healthz_bind_address: SocketAddr,
-    #[arg(long, default_value = "127.0.0.1:10249", value_parser = |text: &str| socket_address(text, 10249))]
+    #[arg(long, default_value = "127.0.0.1:10249", value_parser = |text: &str| socket_address(text, PROXY_METRICS_PORT))]
     pub metrics_bind_address: SocketAddr,
     #[arg(long, value_delimiter = ',')]
     feature_gates: Vec<String>,

@@ -53,14 +53,19 @@ struct OptionalPort {
     port: u16,
 }
 
-/// Returns the optional ports that are enabled. Port 0 disables one.
+/// Returns the optional ports that are enabled.
 fn optional_ports(ports: &HostPorts) -> Vec<OptionalPort> {
-    let all = [
-        OptionalPort { name: "HTTP ingress", flag: "ingress-http-port", port: ports.ingress_http },
-        OptionalPort { name: "HTTPS ingress", flag: "ingress-https-port", port: ports.ingress_https },
-        OptionalPort { name: "kubelet", flag: "kubelet-port", port: ports.kubelet },
-    ];
-    all.into_iter().filter(|optional| optional.port != 0).collect()
+    let mut enabled = Vec::new();
+    if let Some(port) = ports.ingress_http {
+        enabled.push(OptionalPort { name: "HTTP ingress", flag: "ingress-http-port", port: port.get() });
+    }
+    if let Some(port) = ports.ingress_https {
+        enabled.push(OptionalPort { name: "HTTPS ingress", flag: "ingress-https-port", port: port.get() });
+    }
+    if let Some(port) = ports.kubelet {
+        enabled.push(OptionalPort { name: "kubelet", flag: "kubelet-port", port: port.get() });
+    }
+    enabled
 }
 
 /// Binds a port of the loopback interface in the host's network namespace.

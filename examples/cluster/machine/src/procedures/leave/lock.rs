@@ -5,10 +5,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use kube::Api;
 use kube::api::{DynamicObject, Patch, PatchParams};
 use kube_cluster_compose::{Failure, objects};
+use serde::Deserialize;
 use serde_json::json;
 
 use crate::components::admin_client::admin_client_at;
@@ -21,6 +23,19 @@ const MARGIN_SECONDS: u64 = 600;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for one attempt to delete the Lease, which leaves time for others within [`TIMEOUT`].
 const DELETE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Another control plane node has the lock.
+#[derive(Debug, thiserror::Error)]
+enum LockedError {
+    /// The Lease was created after this node had found none.
+    #[error("another control plane node is leaving")]
+    JustTaken,
+    #[error(
+        "{0} is leaving: wait for that, or `kubectl delete lease -n kube-system {lease}` if it was interrupted",
+        lease = LEASE
+    )]
+    HeldBy(String),
+}
 
 pub(super) struct LeaveLock {
     leases: Api<DynamicObject>,
@@ -44,24 +59,22 @@ impl LeaveLock {
     async fn write(&self, drain_seconds: u64) -> Result<(), Failure> {
         let now = Timestamp::now();
         let seconds = i32::try_from(drain_seconds.saturating_add(MARGIN_SECONDS)).unwrap_or(i32::MAX);
-        let spec = json!({
-            "holderIdentity": self.node,
-            "leaseDurationSeconds": seconds,
-            "acquireTime": now.strftime("%FT%T%.6fZ").to_string(),
-        });
+        let spec = LeaseSpec {
+            holder_identity: Some(self.node.clone()),
+            lease_duration_seconds: Some(seconds),
+            acquire_time: Some(MicroTime(now)),
+            ..LeaseSpec::default()
+        };
 
         let Some(stored) = self.leases.get_opt(LEASE).await? else {
             let is_created =
                 objects::create(&self.leases, json!({"metadata": {"name": LEASE}, "spec": spec})).await?;
-            return if is_created { Ok(()) } else { Err("another control plane node is leaving".into()) };
+            return if is_created { Ok(()) } else { Err(LockedError::JustTaken.into()) };
         };
-        if let Some(other) = holder(&stored, now)
+        if let Some(other) = holder(lease_spec(&stored), now)
             && other != self.node
         {
-            return Err(format!(
-                "{other} is leaving: wait for that, or `kubectl delete lease -n kube-system {LEASE}` if it was interrupted"
-            )
-            .into());
+            return Err(LockedError::HeldBy(other).into());
         }
 
         // The resource version makes the patch fail if another node has taken the Lease since it was read.
@@ -78,20 +91,26 @@ impl LeaveLock {
     }
 
     async fn delete_if_held(&self) -> Result<(), Failure> {
-        objects::delete_if(&self.leases, LEASE, |lease| lease.data["spec"]["holderIdentity"] == self.node)
-            .await
+        objects::delete_if(&self.leases, LEASE, |lease| {
+            lease_spec(lease).holder_identity.as_ref() == Some(&self.node)
+        })
+        .await
     }
 }
 
-/// Returns the node that holds the Lease, unless the Lease has expired or is malformed.
-fn holder(lease: &DynamicObject, now: Timestamp) -> Option<&str> {
-    let spec = &lease.data["spec"];
-    let acquired: Timestamp = spec["acquireTime"].as_str()?.parse().ok()?;
-    let duration = SignedDuration::from_secs(spec["leaseDurationSeconds"].as_i64()?);
+/// Returns a Lease's spec. A missing or malformed one counts as empty, and so has no holder.
+fn lease_spec(lease: &DynamicObject) -> LeaseSpec {
+    LeaseSpec::deserialize(&lease.data["spec"]).unwrap_or_default()
+}
+
+/// Returns the node that holds the Lease, unless the Lease has expired or is incomplete.
+fn holder(spec: LeaseSpec, now: Timestamp) -> Option<String> {
+    let MicroTime(acquired) = spec.acquire_time?;
+    let duration = SignedDuration::from_secs(i64::from(spec.lease_duration_seconds?));
     if now.duration_since(acquired) >= duration {
         return None;
     }
-    spec["holderIdentity"].as_str()
+    spec.holder_identity
 }
 
 #[cfg(test)]

@@ -25,6 +25,17 @@ use crate::state::{fence, former_join, node_name, rollout, settings, store_kind}
 const MEMBERSHIP_FILES: [&str; 6] =
     ["joined.json", "control-plane.json", "kubelet/pki", settings::CACHE_FILE, rollout::FILE, version::FILE];
 
+/// A step lacks what it works on, which means that the plan is faulty.
+#[derive(Debug, thiserror::Error)]
+enum StepOrderError {
+    #[error("the backup is installed already")]
+    AlreadyInstalled,
+    #[error("the custom store is not open")]
+    StoreNotOpen,
+    #[error("the custom store is not filled")]
+    StoreNotFilled,
+}
+
 pub(super) struct RestoreExecutor {
     machine: MachineConfig,
     /// The staged backup. `None` once it is installed.
@@ -42,39 +53,48 @@ impl RestoreExecutor {
     pub(super) async fn apply(&mut self, step: RestoreStep, reporter: &Reporter) -> Result<(), Failure> {
         let machine = &self.machine;
         let dir = &self.machine.data_dir;
-        // The steps that follow the installation do not need the staged backup, so only the others fail without it.
-        let staged = self.staged.as_mut().ok_or("the backup is installed already");
 
         match step {
             RestoreStep::ExpectStore => expect_store(machine)?,
-            RestoreStep::KeepNodeName(name) => keep_node_name(machine, staged?, name)?,
+            RestoreStep::KeepNodeName(name) => keep_node_name(machine, self.staged()?, name)?,
             RestoreStep::KeepJoinSettings => former_join::save_former_settings(machine)?,
-            RestoreStep::KeepOwnConfig => config_file::set_aside(staged?.dir(), dir, reporter)?,
+            RestoreStep::KeepOwnConfig => config_file::set_aside(self.staged()?.dir(), dir, reporter)?,
             RestoreStep::CommentOutOwnKeys(keys) => config_file::comment_out(dir, &keys, reporter)?,
             RestoreStep::CommentOutBackupKeys(keys) => {
-                config_file::comment_out(staged?.dir(), &keys, reporter)?
+                config_file::comment_out(self.staged()?.dir(), &keys, reporter)?
             }
             RestoreStep::StopStaticPods => stop_static_pods(machine, &ROLES).await?,
-            RestoreStep::SetStoreAside => staged?.set_aside(&["store", "rocksdb"])?,
+            RestoreStep::SetStoreAside => self.staged_mut()?.set_aside(&["store", "rocksdb"])?,
             RestoreStep::SetMembershipAside => {
                 let manifests = ROLES.map(|role| format!("manifests/{role}.yaml.old"));
                 let files: Vec<_> = manifests.iter().map(String::as_str).chain(MEMBERSHIP_FILES).collect();
-                staged?.set_aside(&files)?;
+                self.staged_mut()?.set_aside(&files)?;
             }
-            RestoreStep::SetDamagedAside(files) => staged?.set_aside(&files)?,
-            RestoreStep::AdvanceEpoch => advance_epoch(machine, staged?)?,
+            RestoreStep::SetDamagedAside(files) => self.staged_mut()?.set_aside(&files)?,
+            RestoreStep::AdvanceEpoch => advance_epoch(machine, self.staged()?)?,
             RestoreStep::Install => self.install(reporter)?,
             RestoreStep::ResetState => reset_state(machine)?,
             RestoreStep::FillCustomStore => {
-                let store = self.custom_store.clone().ok_or("the custom store is not open")?;
-                self.import = Some(fill_custom_store(store, staged?).await?);
+                let store = self.custom_store.clone().ok_or(StepOrderError::StoreNotOpen)?;
+                let staged = self.staged()?;
+                let import = fill_custom_store(store, staged).await?;
+                self.import = Some(import);
             }
             RestoreStep::RecordCustomStore => record_custom_store(machine)?,
             RestoreStep::ReleaseCustomStore => {
-                self.import.take().ok_or("the custom store is not filled")?.finish().await?;
+                let import = self.import.take().ok_or(StepOrderError::StoreNotFilled)?;
+                import.finish().await?;
             }
         }
         Ok(())
+    }
+
+    fn staged(&self) -> Result<&Staged, StepOrderError> {
+        self.staged.as_ref().ok_or(StepOrderError::AlreadyInstalled)
+    }
+
+    fn staged_mut(&mut self) -> Result<&mut Staged, StepOrderError> {
+        self.staged.as_mut().ok_or(StepOrderError::AlreadyInstalled)
     }
 
     fn install(&mut self, reporter: &Reporter) -> Result<(), Failure> {

@@ -4,11 +4,12 @@
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::Path;
 
+use k8s_openapi::api::core::v1::{ConfigMap, Endpoints};
 use kube_cluster_backup::Restore as Staged;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::host;
 use kube_store::{Store, StoreExt};
-use serde_json::Value;
+use serde::Deserialize;
 
 use super::config_file::ConfigFileSummary;
 use super::plan::{
@@ -221,25 +222,38 @@ async fn probe_server(address: SocketAddr, ca: &str) -> Option<ControlPlanePeer>
 /// server removes itself from the endpoints.
 async fn api_addresses(store: &dyn Store) -> Result<Vec<SocketAddr>, Failure> {
     let endpoints = store::peek(store, "core/endpoints/default/kubernetes").await?;
-    let mut addresses = subset_addresses(&endpoints["subsets"][0]).unwrap_or_default();
+    let config_map = store::peek(store, "core/configmaps/kube-system/kubeadm-config").await?;
 
-    let map = store::peek(store, "core/configmaps/kube-system/kubeadm-config").await?;
-    let text = map["data"]["ClusterConfiguration"].as_str().unwrap_or_default();
-    let configuration: Value = kube_api_values::yaml::from_str(text).unwrap_or_default();
-    if let Some(endpoint) = configuration["controlPlaneEndpoint"].as_str()
-        && let Ok(address) = endpoint.parse()
-    {
+    // A missing or encrypted object is null, which does not deserialize, and contributes no address.
+    let endpoints: Endpoints = serde_json::from_value(endpoints).unwrap_or_default();
+    let config_map: ConfigMap = serde_json::from_value(config_map).unwrap_or_default();
+
+    let mut addresses = endpoint_addresses(&endpoints).unwrap_or_default();
+    if let Some(address) = control_plane_endpoint(&config_map) {
         addresses.push(address);
     }
     Ok(addresses)
 }
 
-/// Returns the addresses of a subset of Endpoints with its first port, or `None` if it lacks either.
-fn subset_addresses(subset: &Value) -> Option<Vec<SocketAddr>> {
-    let port = u16::try_from(subset["ports"][0]["port"].as_u64()?).ok()?;
-    let addresses = subset["addresses"].as_array()?;
-    let ips = addresses.iter().filter_map(|address| address["ip"].as_str()?.parse::<IpAddr>().ok());
+/// Returns the addresses of the first subset with its first port, or `None` if it lacks either.
+fn endpoint_addresses(endpoints: &Endpoints) -> Option<Vec<SocketAddr>> {
+    let subset = endpoints.subsets.as_ref()?.first()?;
+    let port = u16::try_from(subset.ports.as_ref()?.first()?.port).ok()?;
+    let ips = subset.addresses.as_ref()?.iter().filter_map(|address| address.ip.parse::<IpAddr>().ok());
     Some(ips.map(|ip| SocketAddr::new(ip, port)).collect())
+}
+
+/// Returns the `controlPlaneEndpoint` in `kubeadm-config`, if it is an IP address with a port.
+fn control_plane_endpoint(config_map: &ConfigMap) -> Option<SocketAddr> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct ClusterConfiguration {
+        control_plane_endpoint: String,
+    }
+
+    let text = config_map.data.as_ref()?.get(settings::CLUSTER.key)?;
+    let configuration: ClusterConfiguration = kube_api_values::yaml::from_str(text).ok()?;
+    configuration.control_plane_endpoint.parse().ok()
 }
 
 /// Whether `ip` is a local address, judged by the source address that the kernel picks for it.

@@ -218,7 +218,7 @@ impl Restore {
         };
         let restored = MachineConfig { data_dir: staged.dir().to_owned(), ranges, ..machine.clone() };
         match ranges::resolve_and_save(&restored, Some(store), &reporter.progress).await {
-            Ok((resolved, _is_first_start)) => Ok(resolved),
+            Ok(resolution) => Ok(resolution.config),
             Err(error) => Err(format!("{error}; nothing was changed").into()),
         }
     }

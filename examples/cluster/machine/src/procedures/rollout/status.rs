@@ -35,7 +35,14 @@ impl RolloutStatus {
     /// Returns `None` if there has been no rollout, or its record cannot be read. The rest of a status report is
     /// useful without it.
     pub(crate) async fn read(client: &Client) -> Option<Self> {
-        let rollout = RolloutApi(client.clone()).read().await.ok()?.rollout?;
+        let rollout = match RolloutApi(client.clone()).read().await {
+            Ok(stored) => stored.rollout?,
+            Err(error) => {
+                tracing::debug!(%error, "failed to read the rollout, so the status leaves it out");
+                return None;
+            }
+        };
+
         let state = match rollout.phase {
             Phase::Running => RolloutState::Running,
             Phase::Complete => RolloutState::Complete,

@@ -22,13 +22,20 @@ use crate::state::stored_cidrs::{self, RangesFile, StoredCidrs};
 pub(crate) use choice::{conflicts, refuse_overlap};
 pub(crate) use error::CidrError;
 
-/// Resolves and saves the effective CIDRs. Returns the updated configuration, and whether this is the
-/// cluster's first start. `store` is `None` if the store runs as a static pod.
+/// The result of [`resolve_and_save`].
+pub(crate) struct CidrResolution {
+    /// The machine's configuration with the effective CIDRs.
+    pub(crate) config: MachineConfig,
+    /// Whether the cluster has never run, so that its CIDRs have just been chosen.
+    pub(crate) is_first_start: bool,
+}
+
+/// Resolves and saves the effective CIDRs. `store` is `None` if the store runs as a static pod.
 pub(crate) async fn resolve_and_save(
     machine: &MachineConfig,
     store: Option<&dyn Store>,
     progress: &Progress,
-) -> Result<(MachineConfig, bool), Failure> {
+) -> Result<CidrResolution, Failure> {
     let stored = StoredCidrs::read(machine, store).await?;
     let settled = match &stored {
         None => {
@@ -38,7 +45,7 @@ pub(crate) async fn resolve_and_save(
     };
 
     json_file::write(&machine.data_dir.join(stored_cidrs::FILE), &RangesFile::from(&settled))?;
-    Ok((settled, stored.is_none()))
+    Ok(CidrResolution { config: settled, is_first_start: stored.is_none() })
 }
 
 /// Returns the configuration with the CIDRs saved in the data directory, if there are any.

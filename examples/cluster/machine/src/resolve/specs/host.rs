@@ -1,6 +1,7 @@
 //! The specs of the host's setup.
 
 use std::net::IpAddr;
+use std::num::NonZeroU16;
 
 use kube_node::internal::network::mesh::Mode;
 
@@ -58,13 +59,14 @@ impl AddressSpec {
     }
 }
 
-/// The ports that a rootless node publishes on the host. A disabled port is 0.
+/// The ports that a rootless node publishes on the host. A port is `None` if its component is disabled, or its flag
+/// is 0.
 #[derive(Clone)]
 pub(crate) struct HostPorts {
     pub(crate) api_server: u16,
-    pub(crate) ingress_http: u16,
-    pub(crate) ingress_https: u16,
-    pub(crate) kubelet: u16,
+    pub(crate) ingress_http: Option<NonZeroU16>,
+    pub(crate) ingress_https: Option<NonZeroU16>,
+    pub(crate) kubelet: Option<NonZeroU16>,
 }
 
 impl HostPorts {
@@ -74,9 +76,9 @@ impl HostPorts {
 
         Self {
             api_server: config.control_plane.secure_port(),
-            ingress_http: if has_ingress { settings.ingress_http_port } else { 0 },
-            ingress_https: if has_ingress { settings.ingress_https_port } else { 0 },
-            kubelet: config.kubelet_port(),
+            ingress_http: if has_ingress { NonZeroU16::new(settings.ingress_http_port) } else { None },
+            ingress_https: if has_ingress { NonZeroU16::new(settings.ingress_https_port) } else { None },
+            kubelet: NonZeroU16::new(config.kubelet_port()),
         }
     }
 }

@@ -19,6 +19,7 @@ pub(crate) struct CachedNodes {
 
 impl From<Vec<NodeFacts>> for CachedNodes {
     fn from(nodes: Vec<NodeFacts>) -> Self {
+        // Serialization cannot fail, because every map in `NodeFacts` has string keys.
         Self { json: to_raw_value(&nodes).ok(), parsed: OnceLock::from(nodes) }
     }
 }
@@ -27,8 +28,17 @@ impl Deref for CachedNodes {
     type Target = [NodeFacts];
 
     fn deref(&self) -> &[NodeFacts] {
-        let parse = |json: &RawValue| serde_json::from_str::<Vec<NodeFacts>>(json.get()).ok();
-        self.parsed.get_or_init(|| self.json.as_deref().and_then(parse).unwrap_or_default()).as_slice()
+        self.parsed.get_or_init(|| self.json.as_deref().map_or_default(parse)).as_slice()
+    }
+}
+
+fn parse(json: &RawValue) -> Vec<NodeFacts> {
+    match serde_json::from_str(json.get()) {
+        Ok(nodes) => nodes,
+        Err(error) => {
+            tracing::debug!(%error, "the cached Nodes are malformed, so the cache counts as empty");
+            Vec::new()
+        }
     }
 }
 

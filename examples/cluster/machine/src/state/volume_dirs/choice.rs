@@ -41,19 +41,33 @@ pub(super) enum Choice {
 }
 
 pub(super) fn choose(facts: VolumeFacts) -> Choice {
-    use RecordedPath::{OfOtherDataDir, Own, Unavailable, Unowned, Vacated};
-
-    match (facts.recorded, facts.has_own_entry) {
-        (Own | Unavailable, _) | (Unowned | Vacated, false) => Choice::Recorded,
-        (Vacated, true) => Choice::Own,
-        (OfOtherDataDir | Unowned, true) if facts.was_own => Choice::Own,
-        (OfOtherDataDir, true) if facts.origin == Origin::Creation || facts.is_in_own_copy => Choice::Own,
-
-        // An earlier release has used the recorded path, so either may have the newer data.
-        (OfOtherDataDir, _) if facts.origin == Origin::UpgradeInPlace && !facts.was_own => {
-            Choice::KeepRecorded
-        }
-        (Unowned, true) => Choice::KeepRecorded,
-        (OfOtherDataDir, _) => Choice::Refuse,
+    match facts.recorded {
+        // A disk that is not mounted may come back with the data, so nothing takes its place.
+        RecordedPath::Own | RecordedPath::Unavailable => Choice::Recorded,
+        RecordedPath::Vacated if facts.has_own_entry => Choice::Own,
+        RecordedPath::Vacated => Choice::Recorded,
+        RecordedPath::Unowned => choose_for_unowned(facts),
+        RecordedPath::OfOtherDataDir => choose_for_other_data_dir(facts),
     }
+}
+
+fn choose_for_unowned(facts: VolumeFacts) -> Choice {
+    if !facts.has_own_entry {
+        return Choice::Recorded;
+    }
+
+    // The own entry is known to be the successor only if the machine itself has left the recorded path.
+    if facts.was_own { Choice::Own } else { Choice::KeepRecorded }
+}
+
+fn choose_for_other_data_dir(facts: VolumeFacts) -> Choice {
+    // In these cases the machine cannot have written to the other data directory unnoticed under an earlier release.
+    let is_own_entry_current = facts.was_own || facts.origin == Origin::Creation || facts.is_in_own_copy;
+    if facts.has_own_entry && is_own_entry_current {
+        return Choice::Own;
+    }
+
+    // An earlier release has used the recorded path, so either may have the newer data.
+    let is_shared_since_earlier_release = facts.origin == Origin::UpgradeInPlace && !facts.was_own;
+    if is_shared_since_earlier_release { Choice::KeepRecorded } else { Choice::Refuse }
 }

@@ -25,6 +25,8 @@ use crate::storage::state_dir::make_private;
 
 /// Paths whose presence identifies a data directory written by upstream etcd.
 const ETCD_DATA_PATHS: [&str; 2] = ["member/wal", "member/snap/db"];
+/// The value of [`Config::quota_bytes`] with which the store derives its quota from the machine's memory.
+const QUOTA_FOLLOWS_MEMORY: u64 = 0;
 
 /// The server's client listeners and its metrics-only listeners.
 pub(crate) struct Listeners {
@@ -133,11 +135,7 @@ pub(crate) fn config(settings: &EtcdSettings) -> Result<Config, Failure> {
     // As in etcd, the size of the history is no reason to compact it, unless the cluster asks for that.
     let mut defaults = Config { max_history_bytes: u64::MAX, pack: false, ..Config::default() };
     if settings.has_cluster_limits() {
-        let fixed_quota = match settings.quota() {
-            0 => None,
-            bytes => Some(bytes),
-        };
-        defaults = kube_cluster_compose::store::config(fixed_quota);
+        defaults = kube_cluster_compose::store::config(settings.quota());
         if auto_compaction == AutoCompaction::Off {
             auto_compaction = AutoCompaction::Size;
         }
@@ -146,7 +144,7 @@ pub(crate) fn config(settings: &EtcdSettings) -> Result<Config, Failure> {
     Ok(Config {
         max_request_bytes: settings.max_request_bytes,
         max_txn_ops: settings.max_txn_ops,
-        quota_bytes: settings.quota(),
+        quota_bytes: settings.quota().unwrap_or(QUOTA_FOLLOWS_MEMORY),
         quota_reserve_bytes: settings.quota_reserve_bytes,
         quota_reserve_prefixes: settings.quota_reserve_prefixes.clone(),
         auto_compaction,
@@ -192,7 +190,7 @@ pub(crate) fn server_config(settings: &EtcdSettings) -> Result<ServerConfig, Fai
         },
         max_txn_ops: settings.max_txn_ops,
         max_request_bytes: settings.max_request_bytes,
-        quota_bytes: settings.quota(),
+        quota_bytes: settings.quota().unwrap_or(QUOTA_FOLLOWS_MEMORY),
         space_alarm_blocks_puts: settings.quota_reserve_bytes == 0,
         bcrypt_cost: settings.bcrypt_cost,
         token_ttl: Duration::from_secs(settings.auth_token_ttl),

@@ -20,6 +20,8 @@ use tokio::net::UnixStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+use super::responses::{ErrorResponse, SnapshotMessage};
+
 trait AsyncByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> AsyncByteStream for T {}
 
@@ -89,10 +91,9 @@ impl EndpointClient {
 
         // An error whose body is not etcd's JSON is reported by its HTTP status.
         let body = response.into_body().collect().await?.to_bytes();
-        let error: Value = serde_json::from_slice(&body).unwrap_or_default();
-        match error["message"].as_str() {
-            Some(message) => Err(message.into()),
-            None => Err(status.to_string().into()),
+        match serde_json::from_slice::<ErrorResponse>(&body) {
+            Ok(error) => Err(error.message.into()),
+            Err(_) => Err(status.to_string().into()),
         }
     }
 
@@ -107,11 +108,11 @@ impl EndpointClient {
                 buffer.extend_from_slice(data);
             }
             while let Some(end) = buffer.iter().position(|byte| *byte == b'\n') {
-                let message: Value = serde_json::from_slice(buffer.drain(..=end).as_slice())?;
-                if let Some(error) = message["error"]["message"].as_str() {
-                    return Err(error.into());
+                let message: SnapshotMessage = serde_json::from_slice(buffer.drain(..=end).as_slice())?;
+                if let Some(error) = message.error {
+                    return Err(error.message.into());
                 }
-                let chunk = STANDARD.decode(message["result"]["blob"].as_str().unwrap_or_default())?;
+                let chunk = STANDARD.decode(message.result.unwrap_or_default().blob)?;
                 out.write_all(&chunk).await?;
             }
         }

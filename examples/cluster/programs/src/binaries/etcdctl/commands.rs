@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kube_api_values::json::items;
 use kube_cluster_compose::Failure;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -15,6 +15,7 @@ use super::flags::{
     EndpointCommand, EtcdctlCommand, EtcdctlFlags, GetArgs, KeyRangeArgs, MemberCommand, OutputFormat,
     SnapshotCommand,
 };
+use super::responses::{DeleteRangeResponse, Member, MembersResponse, RangeResponse};
 use super::table::table;
 use super::{endpoint, maintenance};
 use crate::output::stdio;
@@ -55,18 +56,18 @@ async fn get(flags: &EtcdctlFlags, args: &GetArgs) -> Result<(), Failure> {
         stdio::print_line(response);
         return Ok(());
     }
-    for pair in items(&response["kvs"]) {
+    for pair in RangeResponse::deserialize(response)?.kvs {
         if !args.print_value_only {
-            print_bytes(&pair["key"])?;
+            print_bytes(&pair.key)?;
         }
-        print_bytes(&pair["value"])?;
+        print_bytes(&pair.value)?;
     }
     Ok(())
 }
 
 /// Prints a base64 field as a line. Keys and values may be binary, so they are written as raw bytes.
-fn print_bytes(field: &Value) -> Result<(), Failure> {
-    let mut line = STANDARD.decode(field.as_str().unwrap_or_default())?;
+fn print_bytes(field: &str) -> Result<(), Failure> {
+    let mut line = STANDARD.decode(field)?;
     line.push(b'\n');
     stdio::print(line);
     Ok(())
@@ -89,7 +90,7 @@ async fn delete(flags: &EtcdctlFlags, keys: &KeyRangeArgs) -> Result<(), Failure
     }
 
     let response = call_any(flags, "kv/deleterange", key_range(keys)).await?;
-    let deleted = number(&response["deleted"]);
+    let deleted = DeleteRangeResponse::deserialize(&response)?.deleted;
     print(flags, &["DELETED"], &[vec![deleted.to_string()]], &response);
     Ok(())
 }
@@ -124,29 +125,27 @@ async fn list_members(flags: &EtcdctlFlags) -> Result<(), Failure> {
     let response = call_any(flags, "cluster/member/list", json!({})).await?;
 
     let headings = ["ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"];
-    let rows: Vec<_> = items(&response["members"]).iter().map(member_row).collect();
+    let rows: Vec<_> = MembersResponse::deserialize(&response)?.members.iter().map(member_row).collect();
     print(flags, &headings, &rows, &response);
     Ok(())
 }
 
-fn member_row(member: &Value) -> Vec<String> {
-    // A member that was added has no name until it starts.
-    let name = member["name"].as_str().unwrap_or_default();
-    let status = if name.is_empty() { "unstarted" } else { "started" };
+fn member_row(member: &Member) -> Vec<String> {
+    let status = if member.name.is_empty() { "unstarted" } else { "started" };
 
     vec![
-        format!("{:x}", number(&member["ID"])),
+        format!("{:x}", member.id),
         status.to_owned(),
-        name.to_owned(),
-        strings(&member["peerURLs"]).join(","),
-        strings(&member["clientURLs"]).join(","),
-        member["isLearner"].as_bool().unwrap_or_default().to_string(),
+        member.name.clone(),
+        member.peer_urls.join(","),
+        member.client_urls.join(","),
+        member.is_learner.to_string(),
     ]
 }
 
 async fn remove_member(flags: &EtcdctlFlags, id: u64) -> Result<(), Failure> {
     let response = call_any(flags, "cluster/member/remove", json!({"ID": id.to_string()})).await?;
-    let cluster_id = number(&response["header"]["cluster_id"]);
+    let cluster_id = MembersResponse::deserialize(response)?.header.cluster_id;
     stdio::print_line(format!("Member {id:16x} removed from cluster {cluster_id:16x}"));
     Ok(())
 }
@@ -207,19 +206,6 @@ pub(super) fn print(flags: &EtcdctlFlags, headings: &[&str], rows: &[Vec<String>
     }
 }
 
-/// Reads a `uint64` from etcd's JSON, which encodes it as a string and omits zero.
-pub fn number(value: &Value) -> u64 {
-    match value.as_str() {
-        Some(text) => text.parse().unwrap_or_default(),
-        None => value.as_u64().unwrap_or_default(),
-    }
-}
-
-/// Reads a list of strings from etcd's JSON.
-pub(super) fn strings(value: &Value) -> Vec<&str> {
-    items(value).iter().filter_map(Value::as_str).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -235,6 +221,7 @@ mod tests {
     fn member_formats_as_row() {
         let response =
             json!({"ID": "255", "name": "n", "peerURLs": [], "clientURLs": ["https://a:1", "https://b:1"]});
-        assert_eq!(member_row(&response).join(", "), "ff, started, n, , https://a:1,https://b:1, false");
+        let member = Member::deserialize(response).unwrap();
+        assert_eq!(member_row(&member).join(", "), "ff, started, n, , https://a:1,https://b:1, false");
     }
 }

@@ -4,12 +4,14 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kube_cluster_compose::Failure;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::client::EndpointClient;
-use super::commands::{call_endpoint, number, print, strings};
+use super::commands::{call_endpoint, print};
 use super::flags::{EtcdctlFlags, OutputFormat};
+use super::responses::StatusResponse;
 use super::table::size;
 use crate::output::stdio;
 
@@ -103,7 +105,7 @@ pub(super) async fn status(flags: &EtcdctlFlags) -> Result<(), Failure> {
     for server in flags.servers()? {
         match call_endpoint(flags, &server, "maintenance/status", &json!({})).await {
             Ok(response) => {
-                rows.push(status_row(&server.url, &response));
+                rows.push(status_row(&server.url, &StatusResponse::deserialize(&response)?));
                 statuses.push(json!({"Endpoint": server.url, "Status": response}));
             }
             Err(error) => {
@@ -120,20 +122,20 @@ pub(super) async fn status(flags: &EtcdctlFlags) -> Result<(), Failure> {
     Ok(())
 }
 
-fn status_row(url: &str, response: &Value) -> Vec<String> {
-    let id = number(&response["header"]["member_id"]);
-    let is_leader = number(&response["leader"]) == id;
+fn status_row(url: &str, status: &StatusResponse) -> Vec<String> {
+    let id = status.header.member_id;
+    let is_leader = status.leader == id;
     vec![
         url.to_owned(),
         format!("{id:x}"),
-        response["version"].as_str().unwrap_or_default().to_owned(),
-        size(number(&response["dbSize"])),
+        status.version.clone(),
+        size(status.db_size),
         is_leader.to_string(),
-        response["isLearner"].as_bool().unwrap_or_default().to_string(),
-        number(&response["raftTerm"]).to_string(),
-        number(&response["raftIndex"]).to_string(),
-        number(&response["raftAppliedIndex"]).to_string(),
-        strings(&response["errors"]).join(", "),
+        status.is_learner.to_string(),
+        status.raft_term.to_string(),
+        status.raft_index.to_string(),
+        status.raft_applied_index.to_string(),
+        status.errors.join(", "),
     ]
 }
 
@@ -145,6 +147,7 @@ mod tests {
     fn status_formats_as_row() {
         let response = json!({"header": {"member_id": "1"}, "version": "3.5.21", "dbSize": "20480", "leader": "1",
             "raftIndex": "7", "raftTerm": "2", "raftAppliedIndex": "7"});
-        assert_eq!(status_row("x", &response).join(", "), "x, 1, 3.5.21, 20 kB, true, false, 2, 7, 7, ");
+        let status = StatusResponse::deserialize(response).unwrap();
+        assert_eq!(status_row("x", &status).join(", "), "x, 1, 3.5.21, 20 kB, true, false, 2, 7, 7, ");
     }
 }

@@ -1,27 +1,28 @@
 //! The etcdctl `alarm` and `defrag` commands.
 
-use kube_api_values::json::items;
 use kube_cluster_compose::Failure;
+use serde::Deserialize;
 use serde_json::json;
 
 use super::client::EndpointClient;
-use super::commands::{call_any, call_endpoint, number, print};
+use super::commands::{call_any, call_endpoint, print};
 use super::flags::{AlarmCommand, EtcdctlFlags};
+use super::responses::{AlarmMember, AlarmResponse, MembersResponse};
 use crate::output::stdio;
 
 /// Lists or disarms the active alarms, and prints them.
 pub(super) async fn alarm(flags: &EtcdctlFlags, command: &AlarmCommand) -> Result<(), Failure> {
     let response = call_any(flags, "maintenance/alarm", json!({"action": "GET"})).await?;
 
+    let alarms = AlarmResponse::deserialize(&response)?.alarms;
+
     let mut rows = Vec::new();
-    for alarm in items(&response["alarms"]) {
-        let member = number(&alarm["memberID"]);
-        let kind = alarm["alarm"].as_str().unwrap_or_default();
+    for AlarmMember { member_id, alarm } in alarms {
         if let AlarmCommand::Disarm = command {
-            let request = json!({"action": "DEACTIVATE", "alarm": kind, "memberID": member.to_string()});
+            let request = json!({"action": "DEACTIVATE", "alarm": alarm, "memberID": member_id.to_string()});
             call_any(flags, "maintenance/alarm", request).await?;
         }
-        rows.push(vec![format!("memberID:{member} alarm:{kind} ")]);
+        rows.push(vec![format!("memberID:{member_id} alarm:{alarm} ")]);
     }
 
     print(flags, &["ALARM"], &rows, &response);
@@ -48,11 +49,12 @@ pub(super) async fn defragment(flags: &EtcdctlFlags, whole_cluster: bool) -> Res
 /// Returns a client for each member that has a client URL.
 async fn members(flags: &EtcdctlFlags) -> Result<Vec<EndpointClient>, Failure> {
     let response = call_any(flags, "cluster/member/list", json!({})).await?;
+    let members = MembersResponse::deserialize(response)?.members;
     let tls = flags.tls()?;
 
-    items(&response["members"])
+    members
         .iter()
-        .filter_map(|member| member["clientURLs"][0].as_str())
+        .filter_map(|member| member.client_urls.first())
         .map(|url| EndpointClient::new(url, tls.as_ref()))
         .collect()
 }

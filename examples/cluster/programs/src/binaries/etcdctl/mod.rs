@@ -6,6 +6,7 @@ mod commands;
 mod endpoint;
 mod flags;
 mod maintenance;
+mod responses;
 mod table;
 
 use std::process::ExitCode;
@@ -13,9 +14,9 @@ use std::process::ExitCode;
 use crate::output::stdio;
 
 pub use client::EndpointClient;
-pub use commands::number;
 use flags::EtcdctlFlags;
 pub use flags::PKI_VARIABLE;
+pub use responses::number;
 
 /// Runs `etcdctl`.
 pub fn main() -> ExitCode {

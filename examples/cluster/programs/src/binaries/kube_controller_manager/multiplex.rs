@@ -23,8 +23,10 @@ use tower::{BoxError, Layer, ServiceExt, service_fn};
 
 use crate::network::reach;
 
-/// The connect timeout, the delay between connection attempts, and the keepalive ping interval.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
+/// The minimum time between two attempts to connect. Requests use HTTP/1.1 in the meantime.
+const RECONNECT_DELAY: Duration = Duration::from_secs(10);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 const BUFFER_BYTES: usize = 64 * 1024;
 const HTTPS_PORT: u16 = 443;
@@ -103,7 +105,7 @@ impl MultiplexedClient {
                 }
                 Err(_) => tracing::debug!("connecting with HTTP/2 timed out, so HTTP/1.1 is used"),
             }
-            http2.next_attempt = Instant::now() + CONNECTION_TIMEOUT;
+            http2.next_attempt = Instant::now() + RECONNECT_DELAY;
         }
         http2.sender.clone()
     }
@@ -128,7 +130,7 @@ async fn connect(config: &Config) -> Result<SendRequest<Body>, BoxError> {
     let stream = tokio::io::BufWriter::with_capacity(BUFFER_BYTES, stream);
 
     let mut builder = Builder::new(TokioExecutor::new());
-    builder.timer(TokioTimer::new()).keep_alive_interval(CONNECTION_TIMEOUT);
+    builder.timer(TokioTimer::new()).keep_alive_interval(KEEPALIVE_INTERVAL);
     let (sender, connection) = builder.handshake(TokioIo::new(stream)).await?;
     tokio::spawn(connection);
     Ok(sender)

@@ -64,20 +64,10 @@ pub(crate) async fn listen(
 
     let node = node.host_pages(crate::node::node_role::kubelet_pages());
     let ca = required(settings.client_ca_file.as_deref(), "--client-ca-file")?;
-    let cert = settings.tls_cert_file.as_deref();
-    let key = settings.tls_private_key_file.as_deref();
-    let has_files = cert.is_some() || key.is_some();
     let limits = crate::flags::tls_flags::kubelet_limits(&settings.agent);
 
-    // Certificate files take precedence over rotation.
     let mut config = ServeConfig::default();
-    let tls = if has_files || !settings.rotate_server_certificates {
-        let mut files = if !has_files && flags.stock_defaults.is_enabled {
-            self_signed(&cert_dir(flags), settings, ca)?
-        } else {
-            let cert = required(cert, "--tls-cert-file or --rotate-server-certificates")?;
-            TlsFiles::new(cert, required(key, "--tls-private-key-file")?, ca)
-        };
+    let tls = if let Some(mut files) = serving_files(flags, settings, ca)? {
         files.limits = limits;
         files.follow(&mut config)?
     } else {
@@ -87,6 +77,26 @@ pub(crate) async fn listen(
         tls
     };
     Ok(node.listen(bind(address).await?, tls).serve_config(config))
+}
+
+/// Returns the files of the serving certificate, or `None` if the kubelet requests and rotates that certificate.
+fn serving_files(flags: &KubeletFlags, settings: &Settings, ca: &Path) -> Result<Option<TlsFiles>, Failure> {
+    let cert = settings.tls_cert_file.as_deref();
+    let key = settings.tls_private_key_file.as_deref();
+
+    // Configured files take precedence over rotation, and rotation over a self-signed certificate.
+    if cert.is_none() && key.is_none() {
+        if settings.rotate_server_certificates {
+            return Ok(None);
+        }
+        if flags.stock_defaults.is_enabled {
+            return self_signed(&cert_dir(flags), settings, ca).map(Some);
+        }
+    }
+
+    let cert = required(cert, "--tls-cert-file or --rotate-server-certificates")?;
+    let key = required(key, "--tls-private-key-file")?;
+    Ok(Some(TlsFiles::new(cert, key, ca)))
 }
 
 /// Returns the certificate that a stock kubelet left in `dir`, or else a generated one.

@@ -344,15 +344,23 @@ impl EtcdSettings {
         self.is_control_plane && self.quota_reserve_bytes > 0
     }
 
-    /// Returns the storage quota in bytes, above which writes are rejected, or 0 if it follows the memory.
-    pub(crate) fn quota(&self) -> u64 {
+    /// Returns the storage quota in bytes, above which writes are rejected, or `None` if it follows the memory.
+    pub(crate) fn quota(&self) -> Option<u64> {
         match u64::try_from(self.quota_backend_bytes) {
-            Ok(0) if self.has_cluster_limits() => 0,
-            Ok(0) if self.is_control_plane => CONTROL_PLANE_QUOTA_BYTES,
-            Ok(0) => DEFAULT_QUOTA_BYTES,
-            Ok(bytes) => bytes,
+            Ok(0) => self.default_quota(),
+            Ok(bytes) => Some(bytes),
             // A negative quota means no limit.
-            Err(_) => u64::MAX,
+            Err(_) => Some(u64::MAX),
+        }
+    }
+
+    fn default_quota(&self) -> Option<u64> {
+        if self.has_cluster_limits() {
+            None
+        } else if self.is_control_plane {
+            Some(CONTROL_PLANE_QUOTA_BYTES)
+        } else {
+            Some(DEFAULT_QUOTA_BYTES)
         }
     }
 

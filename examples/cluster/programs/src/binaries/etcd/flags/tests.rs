@@ -419,7 +419,7 @@ fn peer_flags_enable_clustered_mode() {
     ];
     assert!(together.iter().all(|args| settings(args).is_clustered()));
     assert_eq!(settings(&["--name", "a"]).data_dir(), PathBuf::from("a.etcd"));
-    assert_eq!(settings(&["--quota-backend-bytes=-1"]).quota(), u64::MAX);
+    assert_eq!(settings(&["--quota-backend-bytes=-1"]).quota(), Some(u64::MAX));
 }
 
 #[test]
@@ -443,6 +443,6 @@ fn kubeadm_and_envtest_command_lines_parse() {
         let defaults = EtcdSettings { is_control_plane: true, ..EtcdSettings::default() };
         let read = read(defaults, line.split_whitespace().map(str::to_owned), std::iter::empty());
         let Ok(EtcdCliAction::Serve(read)) = read else { panic!("{line}: {read:?}") };
-        assert_eq!(read.settings.quota(), 8 << 30, "the program's own default");
+        assert_eq!(read.settings.quota(), Some(8 << 30), "the program's own default");
     }
 }
