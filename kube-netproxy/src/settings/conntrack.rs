@@ -39,21 +39,45 @@ const SECTION: &str = "KubeProxyConntrackConfiguration";
 /// The conntrack settings of a configuration. Omitted or zero values leave the host's settings unchanged.
 #[derive(Debug, Clone)]
 pub(super) struct ConntrackSettings {
-    max_per_core: u64,
-    min: u64,
+    table_size: Option<TableSize>,
     /// The sysctls that do not depend on the number of cores.
     fixed: Vec<(&'static str, u64)>,
 }
 
-impl ConntrackSettings {
-    pub(super) fn read(section: &Value, errors: &mut ValidationErrors) -> Self {
+/// The number of entries that the conntrack table may hold.
+#[derive(Debug, Clone, Copy)]
+struct TableSize {
+    max_per_core: u64,
+    min: u64,
+}
+
+impl TableSize {
+    /// Returns `None` if the host keeps its size, because neither field is set or `maxPerCore` is 0.
+    fn read(section: &Value, errors: &mut ValidationErrors) -> Option<Self> {
         let max_per_core = parse_count(section.get("maxPerCore"), "MaxPerCore", errors);
         let min = parse_count(section.get("min"), "Min", errors);
+        let is_omitted = max_per_core.is_none() && min.is_none();
+        if is_omitted || max_per_core == Some(0) {
+            return None;
+        }
+
         // If only one of the two is set, the other gets upstream's default.
-        let (max_per_core, min) = match (max_per_core, min) {
-            (None, None) => (0, 0),
-            _ => (max_per_core.unwrap_or(DEFAULT_MAX_PER_CORE), min.unwrap_or(DEFAULT_MIN)),
-        };
+        Some(Self {
+            max_per_core: max_per_core.unwrap_or(DEFAULT_MAX_PER_CORE),
+            min: min.unwrap_or(DEFAULT_MIN),
+        })
+    }
+
+    fn entries(self, cores: u64) -> u64 {
+        let scaled = self.max_per_core.saturating_mul(cores).min(MAX_SCALED_ENTRIES);
+        scaled.max(self.min)
+    }
+}
+
+impl ConntrackSettings {
+    /// Reads the `conntrack` section. It is untyped, because it is among the fields that the document keeps verbatim.
+    pub(super) fn read(section: &Value, errors: &mut ValidationErrors) -> Self {
+        let table_size = TableSize::read(section, errors);
 
         let mut fixed = Vec::new();
         if section["tcpBeLiberal"] == true {
@@ -66,14 +90,14 @@ impl ConntrackSettings {
                 fixed.push((field.sysctl, seconds));
             }
         }
-        Self { max_per_core, min, fixed }
+        Self { table_size, fixed }
     }
 
+    /// Returns the name and value of each sysctl to set.
     pub(super) fn parameters(&self, cores: u64) -> Vec<(&'static str, u64)> {
         let mut parameters = self.fixed.clone();
-        if self.max_per_core > 0 {
-            let scaled = self.max_per_core.saturating_mul(cores).min(MAX_SCALED_ENTRIES);
-            parameters.push(("nf_conntrack_max", scaled.max(self.min)));
+        if let Some(size) = self.table_size {
+            parameters.push(("nf_conntrack_max", size.entries(cores)));
         }
         parameters
     }

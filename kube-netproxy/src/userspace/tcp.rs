@@ -13,6 +13,9 @@ use tokio_util::sync::CancellationToken;
 use super::UserspaceConfig;
 use super::balancer::{Attempt, RoundRobinBalancer};
 
+/// How often a failing `accept` is retried within one [`UserspaceConfig::connect_timeout`].
+const ACCEPT_RETRIES_PER_TIMEOUT: u32 = 100;
+
 /// Accepts connections until `shutdown`. Established connections stay open.
 pub(super) async fn serve(
     listener: TcpListener,
@@ -37,7 +40,7 @@ async fn accept_connections(
             // connections have closed.
             Err(error) => {
                 tracing::debug!(%error, "failed to accept connection");
-                tokio::time::sleep(config.connect_timeout / 100).await;
+                tokio::time::sleep(config.connect_timeout / ACCEPT_RETRIES_PER_TIMEOUT).await;
                 continue;
             }
         };

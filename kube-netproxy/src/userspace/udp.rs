@@ -85,18 +85,29 @@ async fn open_session(
 ) -> Option<UdpSession> {
     let now = Instant::now();
     let backend = balancer.lock().pick(client.ip(), now, Attempt::First)?;
-    let any: SocketAddr = if backend.address.is_ipv4() {
-        (Ipv4Addr::UNSPECIFIED, 0).into()
-    } else {
-        (Ipv6Addr::UNSPECIFIED, 0).into()
+    let socket = match connect(backend).await {
+        Ok(socket) => Arc::new(socket),
+        Err(error) => {
+            tracing::debug!(%backend, %error, "failed to open a socket to the endpoint, dropping the datagram");
+            return None;
+        }
     };
-    let socket = Arc::new(UdpSocket::bind(any).await.ok()?);
-    socket.connect((backend.address, backend.port)).await.ok()?;
 
     let last_active = Arc::new(Mutex::new(now));
     let relay =
         relay_replies(listener.clone(), client, socket.clone(), last_active.clone(), config.udp_timeout);
     Some(UdpSession { backend, socket, last_active, relay: AbortOnDropHandle::new(tokio::spawn(relay)) })
+}
+
+async fn connect(backend: Backend) -> std::io::Result<UdpSocket> {
+    let any: SocketAddr = if backend.address.is_ipv4() {
+        (Ipv4Addr::UNSPECIFIED, 0).into()
+    } else {
+        (Ipv6Addr::UNSPECIFIED, 0).into()
+    };
+    let socket = UdpSocket::bind(any).await?;
+    socket.connect((backend.address, backend.port)).await?;
+    Ok(socket)
 }
 
 /// Relays the endpoint's replies to the client until the session has been idle for `idle_timeout`.
@@ -117,8 +128,12 @@ async fn relay_replies(
             }
             // The endpoint's port is closed. The client just gets no reply, as with any lost packet.
             Ok(Err(_)) => {}
-            Err(_) if last_active.lock().elapsed() >= idle_timeout => return,
-            Err(_) => {}
+            Err(_elapsed) => {
+                // The client's own datagrams keep the session alive, even if the endpoint never replies.
+                if last_active.lock().elapsed() >= idle_timeout {
+                    return;
+                }
+            }
         }
     }
 }

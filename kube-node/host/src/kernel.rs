@@ -2,7 +2,10 @@
 
 use std::str::FromStr;
 
-/// A kernel's major and minor version.
+/// The first kernel whose overlayfs accepts idmapped mounts as layers.
+const IDMAPPED_OVERLAY_SINCE: KernelVersion = KernelVersion(5, 19);
+
+/// A kernel's major and minor version: `KernelVersion(5, 10)` is Linux 5.10. Older versions compare as less.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KernelVersion(pub u32, pub u32);
 
@@ -43,7 +46,7 @@ pub fn has_apparmor() -> bool {
 /// Returns whether the kernel supports user namespaces and idmapped mounts as overlayfs layers.
 pub fn has_user_namespaces() -> bool {
     let max = std::fs::read_to_string("/proc/sys/user/max_user_namespaces");
-    KernelVersion::running() >= KernelVersion(5, 19) && max.is_ok_and(|max| max.trim() != "0")
+    KernelVersion::running() >= IDMAPPED_OVERLAY_SINCE && max.is_ok_and(|max| max.trim() != "0")
 }
 
 /// Returns whether SELinux is available and enabled.

@@ -76,7 +76,7 @@ impl SafeDir {
             path,
             flags | OFlags::NOFOLLOW | OFlags::CLOEXEC,
             mode,
-            PathResolutionMode::Nothing,
+            PathResolutionMode::Strict,
         )
     }
 

@@ -55,9 +55,10 @@ impl CgroupHierarchies {
         self.read_number("pids", group, "pids.current")
     }
 
-    /// Returns how many processes and threads the kernel and a cgroup's ancestors let it have, or 0 if that is unknown.
-    pub fn pids_ceiling(&self, group: &str) -> u64 {
-        let Some(mut ceiling) = read_kernel_sysctl("pid_max") else { return 0 };
+    /// Returns how many processes and threads the kernel and a cgroup's ancestors let it have, or `None` if
+    /// `kernel.pid_max` is unreadable.
+    pub fn pids_ceiling(&self, group: &str) -> Option<u64> {
+        let mut ceiling = read_kernel_sysctl("pid_max")?;
         if let Some(limit) = read_kernel_sysctl("threads-max") {
             ceiling = limit.min(ceiling);
         }
@@ -71,9 +72,9 @@ impl CgroupHierarchies {
         if user_namespace::is_nested()
             && let Some(limit) = getrlimit(Resource::Nproc).current
         {
-            return limit.min(ceiling);
+            ceiling = limit.min(ceiling);
         }
-        ceiling
+        Some(ceiling)
     }
 
     fn memory_limit(&self, group: &str) -> Option<u64> {
@@ -143,7 +144,7 @@ mod tests {
         let least = hierarchies.memory_headrooms("/a/pods").iter().map(|it| it.available).min();
         assert_eq!(least, Some(headroom));
         assert_eq!(hierarchies.pid_headrooms("/a/pods"), [Headroom::new(7, 5), Headroom::new(200, 90)]);
-        assert_eq!(hierarchies.pids_ceiling("/a"), 200);
+        assert_eq!(hierarchies.pids_ceiling("/a"), Some(200));
     }
 
     #[test]

@@ -30,6 +30,15 @@ const REG_ACCESS: u8 = 3;
 const REG_MAJOR: u8 = 4;
 const REG_MINOR: u8 = 5;
 
+// The byte offsets of the fields of the context, a `struct bpf_cgroup_dev_ctx`.
+const ACCESS_TYPE_OFFSET: i16 = 0;
+const MAJOR_OFFSET: i16 = 4;
+const MINOR_OFFSET: i16 = 8;
+
+// The field `access_type` has the device type in its lower half, and the requested access in its upper half.
+const DEVICE_TYPE_MASK: i32 = 0xffff;
+const ACCESS_SHIFT: i32 = 16;
+
 // The kernel's `BPF_DEVCG_DEV_*` and `BPF_DEVCG_ACC_*` values.
 const DEVICE_BLOCK: i32 = 1;
 const DEVICE_CHARACTER: i32 = 2;
@@ -43,16 +52,29 @@ fn instruction(code: u8, target: u8, source: u8, offset: i16, value: i32) -> Bpf
     BpfInstruction { code, registers, offset, value }
 }
 
+/// Loads the 32-bit field at `offset` of the context.
+fn load_context(target: u8, offset: i16) -> BpfInstruction {
+    instruction(LOAD, target, REG_CONTEXT, offset, 0)
+}
+
+fn copy_register(target: u8, source: u8) -> BpfInstruction {
+    instruction(MOVE, target, source, 0, 0)
+}
+
+/// Applies an operation to a register and a constant.
+fn with_constant(code: u8, target: u8, value: i32) -> BpfInstruction {
+    instruction(code, target, 0, 0, value)
+}
+
 /// Compiles device rules to an eBPF program. The last matching rule wins, and the default is to deny.
 pub(super) fn compile(rules: &[DeviceRule]) -> Vec<BpfInstruction> {
-    // The context is three 32-bit words: access type (upper half) and device type (lower half), major, minor.
     let mut program = vec![
-        instruction(LOAD, REG_DEVICE_TYPE, REG_CONTEXT, 0, 0),
-        instruction(MOVE, REG_ACCESS, REG_DEVICE_TYPE, 0, 0),
-        instruction(AND, REG_DEVICE_TYPE, 0, 0, 0xffff),
-        instruction(SHIFT_RIGHT, REG_ACCESS, 0, 0, 16),
-        instruction(LOAD, REG_MAJOR, REG_CONTEXT, 4, 0),
-        instruction(LOAD, REG_MINOR, REG_CONTEXT, 8, 0),
+        load_context(REG_DEVICE_TYPE, ACCESS_TYPE_OFFSET),
+        copy_register(REG_ACCESS, REG_DEVICE_TYPE),
+        with_constant(AND, REG_DEVICE_TYPE, DEVICE_TYPE_MASK),
+        with_constant(SHIFT_RIGHT, REG_ACCESS, ACCESS_SHIFT),
+        load_context(REG_MAJOR, MAJOR_OFFSET),
+        load_context(REG_MINOR, MINOR_OFFSET),
     ];
     for rule in rules.iter().rev() {
         let conditions = conditions(rule);
@@ -70,7 +92,7 @@ pub(super) fn compile(rules: &[DeviceRule]) -> Vec<BpfInstruction> {
 }
 
 fn verdict(allow: bool) -> [BpfInstruction; 2] {
-    [instruction(SET, REG_RETURN, 0, 0, allow.into()), instruction(EXIT, 0, 0, 0, 0)]
+    [with_constant(SET, REG_RETURN, allow.into()), instruction(EXIT, 0, 0, 0, 0)]
 }
 
 /// Returns a rule's match instructions, which jump over the following verdict if the rule does not match.
@@ -86,8 +108,8 @@ fn conditions(rule: &DeviceRule) -> Vec<BpfInstruction> {
     let unlisted_access = ACCESS_ALL & !access_bits(&rule.access);
     if unlisted_access != 0 {
         checks.extend([
-            instruction(MOVE, REG_CONTEXT, REG_ACCESS, 0, 0),
-            instruction(AND, REG_CONTEXT, 0, 0, unlisted_access),
+            copy_register(REG_CONTEXT, REG_ACCESS),
+            with_constant(AND, REG_CONTEXT, unlisted_access),
             jump_unless_equal(REG_CONTEXT, 0),
         ]);
     }

@@ -15,6 +15,31 @@ const LEAF: &str = "init";
 /// A process that forks while it is moved may leave a child behind.
 const MAX_PASSES: usize = 100;
 
+/// A cgroup whose processes keep it from enabling controllers for its children.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the cgroup {} has processes, so pods below it get no limits, and they are not moved ({cause}): \
+     move them to a child cgroup, or give the container its own cgroup namespace (--cgroupns=private)",
+    .dir.display()
+)]
+struct OccupiedError {
+    dir: PathBuf,
+    cause: MoveError,
+}
+
+/// The reason why a cgroup's processes stay in it.
+#[derive(Debug, thiserror::Error)]
+enum MoveError {
+    #[error("they are not ours")]
+    OtherManager,
+    #[error("new ones keep arriving")]
+    TooManyPasses,
+    #[error("one is in another PID namespace")]
+    OtherPidNamespace,
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
 impl CgroupHierarchies {
     /// Moves the processes of `group` and its ancestors to leaves, so that cgroups below it get controllers.
     ///
@@ -36,15 +61,8 @@ impl CgroupHierarchies {
             }
 
             let is_ours = (dir == root && self.is_namespace_root) || is_alone_in(dir);
-            let moved = if is_ours { move_to_leaf(dir) } else { Err(io::Error::other("they are not ours")) };
-
-            moved.map_err(|cause| {
-                io::Error::other(format!(
-                    "the cgroup {} has processes, so pods below it get no limits, and they are not moved ({cause}): \
-                     move them to a child cgroup, or give the container its own cgroup namespace (--cgroupns=private)",
-                    dir.display()
-                ))
-            })?;
+            let moved = if is_ours { move_to_leaf(dir) } else { Err(MoveError::OtherManager) };
+            moved.map_err(|cause| io::Error::other(OccupiedError { dir: dir.to_owned(), cause }))?;
         }
         Ok(())
     }
@@ -74,7 +92,7 @@ fn is_alone_in(dir: &Path) -> bool {
     words(dir, "cgroup.procs") == [std::process::id().to_string()]
 }
 
-fn move_to_leaf(dir: &Path) -> io::Result<()> {
+fn move_to_leaf(dir: &Path) -> Result<(), MoveError> {
     // `cpu` and `pids` can be enabled beside processes, but then the children take none.
     for controller in words(dir, "cgroup.subtree_control") {
         fs::write(dir.join("cgroup.subtree_control"), format!("-{controller}"))?;
@@ -92,19 +110,19 @@ fn move_to_leaf(dir: &Path) -> io::Result<()> {
             move_process(pid, &leaf)?;
         }
     }
-    Err(io::Error::other("new ones keep arriving"))
+    Err(MoveError::TooManyPasses)
 }
 
-fn move_process(pid: &str, leaf: &Path) -> io::Result<()> {
+fn move_process(pid: &str, leaf: &Path) -> Result<(), MoveError> {
     // The kernel lists a process outside of this PID namespace as 0, and writing 0 would move this process.
     if pid == "0" {
-        return Err(io::Error::other("one is in another PID namespace"));
+        return Err(MoveError::OtherPidNamespace);
     }
 
     match fs::write(leaf.join("cgroup.procs"), pid) {
         // The process has exited since it was listed.
         Err(error) if Errno::from_io_error(&error) == Some(Errno::SRCH) => Ok(()),
-        moved => moved,
+        moved => moved.map_err(MoveError::Io),
     }
 }
 

@@ -25,10 +25,10 @@ pub fn open_beneath(
     path: &Path,
     flags: OFlags,
     mode: Mode,
-    cross: PathResolutionMode,
+    resolution: PathResolutionMode,
 ) -> Result<OwnedFd> {
-    let restrictions = match cross {
-        PathResolutionMode::Nothing => ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV,
+    let restrictions = match resolution {
+        PathResolutionMode::Strict => ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV,
         PathResolutionMode::LinksAndMounts => ResolveFlags::empty(),
     };
     openat2(dir, path, flags, mode, ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS | restrictions)

@@ -17,7 +17,8 @@ pub use other::{
 /// Whether path resolution may follow symlinks and cross mount points.
 #[derive(Debug, Clone, Copy)]
 pub enum PathResolutionMode {
-    Nothing,
+    /// Path resolution fails at any symlink or mount point.
+    Strict,
     /// Path resolution may cross mount points, and follow symlinks that stay beneath the directory.
     LinksAndMounts,
 }

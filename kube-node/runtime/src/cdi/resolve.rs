@@ -22,15 +22,27 @@ const MAX_REPORTED_ERRORS: usize = 3;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CdiError {
     #[error("unresolvable CDI devices {}{}", .devices.join(", "), in_parentheses(.unreadable))]
-    Unresolvable { devices: Vec<String>, unreadable: Vec<String> },
+    Unresolvable { devices: Vec<String>, unreadable: Vec<UnreadableSpec> },
     #[error("CDI devices {}: {field} is not supported", .devices.join(", "))]
     Unsupported { devices: Vec<String>, field: &'static str },
     #[error("conflicting CDI device {device} (in {} and {})", .first.display(), .second.display())]
     Conflict { device: String, first: PathBuf, second: PathBuf },
 }
 
-fn in_parentheses(errors: &[String]) -> String {
-    if errors.is_empty() { String::new() } else { format!(" ({})", errors.join("; ")) }
+/// A spec file that cannot be read or parsed.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {cause}", .path.display())]
+pub(crate) struct UnreadableSpec {
+    path: PathBuf,
+    cause: io::Error,
+}
+
+fn in_parentheses(errors: &[UnreadableSpec]) -> String {
+    if errors.is_empty() {
+        return String::new();
+    }
+    let messages: Vec<String> = errors.iter().map(ToString::to_string).collect();
+    format!(" ({})", messages.join("; "))
 }
 
 /// A parsed CDI spec file and the index of its directory. A higher index takes precedence.
@@ -94,8 +106,8 @@ fn find_device<'a>(
     Ok(found.pop())
 }
 
-/// Loads the CDI specs of all directories, and also describes the first unreadable files.
-fn load_specs(dirs: &[PathBuf]) -> (Vec<CdiSpecFile>, Vec<String>) {
+/// Loads the CDI specs of all directories, and also returns the first unreadable files.
+fn load_specs(dirs: &[PathBuf]) -> (Vec<CdiSpecFile>, Vec<UnreadableSpec>) {
     let mut sources = Vec::new();
     let mut errors = Vec::new();
     for (dir_index, dir) in dirs.iter().enumerate() {
@@ -104,7 +116,7 @@ fn load_specs(dirs: &[PathBuf]) -> (Vec<CdiSpecFile>, Vec<String>) {
                 Ok(spec) => sources.push(CdiSpecFile { dir_index, path, spec }),
                 Err(error) => {
                     tracing::warn!(path = %path.display(), %error, "failed to read a CDI spec, so its devices are unavailable");
-                    errors.push(format!("{}: {error}", path.display()));
+                    errors.push(UnreadableSpec { path, cause: error });
                 }
             }
         }

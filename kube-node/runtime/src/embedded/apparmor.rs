@@ -24,7 +24,18 @@ pub(super) enum AppArmorError {
     #[error("apparmor profile not found {name}")]
     NotLoaded { name: String },
     #[error("load AppArmor profile {DEFAULT_PROFILE_NAME}: {source}")]
-    LoadDefault { source: io::Error },
+    LoadDefault { source: LoadError },
+}
+
+/// The reason why the default profile could not be loaded into the kernel.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LoadError {
+    #[error("apparmor_parser is not installed")]
+    ParserMissing,
+    #[error("{stderr}")]
+    ParserFailed { stderr: String },
+    #[error(transparent)]
+    Io(#[from] io::Error),
 }
 
 /// Loads the runtime's default AppArmor profile, and returns whether AppArmor is usable on this host. Does
@@ -85,9 +96,9 @@ fn without_mode(label: &str) -> &str {
 }
 
 /// Loads the default profile into the kernel with the host's `apparmor_parser`.
-fn load_default_profile() -> io::Result<()> {
+fn load_default_profile() -> Result<(), LoadError> {
     let Some(parser) = PARSER_PATHS.into_iter().find(|parser| Path::new(parser).exists()) else {
-        return Err(io::Error::other("apparmor_parser is not installed"));
+        return Err(LoadError::ParserMissing);
     };
     let own_label = fs::read_to_string(OWN_LABEL_PATH).unwrap_or_else(|_| "unconfined".to_owned());
     let has_abi = Path::new(ABI_PATH).exists();
@@ -107,9 +118,10 @@ fn load_default_profile() -> io::Result<()> {
     // If the parser has failed, its message says more than the broken pipe that the write may have seen.
     let output = child.wait_with_output()?;
     if !output.status.success() {
-        return Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().to_owned()));
+        let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        return Err(LoadError::ParserFailed { stderr });
     }
-    written
+    written.map_err(LoadError::Io)
 }
 
 /// Renders the default profile for a kubelet that runs under `kubelet_profile`. The ABI is pinned to 3.0,

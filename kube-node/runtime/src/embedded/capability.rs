@@ -30,18 +30,18 @@ const ALL: &str = "ALL";
 pub(super) struct UnknownCapability(String);
 
 /// Returns a container's capabilities as `CAP_…` names. The result is limited to `own`, this
-/// process's capability mask, because it cannot grant others.
+/// process's bounding set, because it cannot grant others.
 pub(super) fn resolve(
     requested: &Capabilities,
     privileged: bool,
-    own: u64,
+    own: CapabilitySet,
 ) -> Result<Vec<String>, UnknownCapability> {
     let added = requested.add.iter().map(|name| parse(name)).collect::<Result<Vec<_>, _>>()?;
     // An unknown capability is never granted, so there is nothing to drop.
     let dropped: Vec<_> = requested.drop.iter().filter_map(|name| parse(name).ok()).collect();
 
     let mut granted = Vec::new();
-    for (name, _) in CapabilitySet::from_bits_retain(own).iter_names() {
+    for (name, _) in own.iter_names() {
         if privileged || is_granted(name, &added, &dropped) {
             granted.push(format!("CAP_{name}"));
         }
@@ -77,11 +77,15 @@ fn parse(name: &str) -> Result<&'static str, UnknownCapability> {
     }
 }
 
-/// Returns this process's capability bounding set as a bit mask, which is empty if it cannot be read.
-pub(super) fn bounding_set() -> u64 {
+/// Returns this process's capability bounding set, which is empty if it cannot be read.
+pub(super) fn bounding_set() -> CapabilitySet {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("CapBnd:")).unwrap_or_default();
-    u64::from_str_radix(mask.trim(), 16).unwrap_or(0)
+    let Ok(bits) = u64::from_str_radix(mask.trim(), 16) else {
+        tracing::debug!("failed to read the capability bounding set, so containers get no capabilities");
+        return CapabilitySet::empty();
+    };
+    CapabilitySet::from_bits_retain(bits)
 }
 
 #[cfg(test)]
@@ -92,7 +96,7 @@ mod tests {
         let list = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
         let requested = Capabilities { add: list(add), drop: list(drop) };
         let expected: Vec<String> = expected.iter().map(|name| format!("CAP_{name}")).collect();
-        assert_eq!(resolve(&requested, privileged, own).unwrap(), expected);
+        assert_eq!(resolve(&requested, privileged, CapabilitySet::from_bits_retain(own)).unwrap(), expected);
     }
 
     #[test]
@@ -107,8 +111,9 @@ mod tests {
 
     #[test]
     fn container_gets_default_capabilities_and_privileged_gets_bounding_set() {
-        assert_eq!(resolve(&Capabilities::default(), false, u64::MAX).unwrap().len(), 14);
+        assert_eq!(resolve(&Capabilities::default(), false, CapabilitySet::all()).unwrap().len(), 14);
         check(&[], &[], true, 0b101, &["CHOWN", "DAC_READ_SEARCH"]);
-        assert!(resolve(&Capabilities { add: vec!["FLY".into()], drop: vec![] }, false, 0).is_err());
+        let unknown = Capabilities { add: vec!["FLY".into()], drop: vec![] };
+        assert!(resolve(&unknown, false, CapabilitySet::empty()).is_err());
     }
 }

@@ -28,18 +28,41 @@ pub(super) fn read(layers: &[PathBuf], file: &Path) -> Option<String> {
             let parent = dirs.last().map_or(layers, Vec::as_slice);
             match lookup(parent, &name)? {
                 Entry::Directory(copies) => dirs.push(copies),
-                Entry::Symlink(target) if symlinks < MAX_SYMLINKS => {
+                Entry::Symlink(target) => {
+                    if symlinks >= MAX_SYMLINKS {
+                        tracing::debug!(file = %file.display(), "ignoring an image's file behind too many symlinks");
+                        return None;
+                    }
                     symlinks += 1;
                     remaining.extend(reversed_components(&target));
                 }
-                Entry::File { path, size } if remaining.is_empty() && size < MAX_FILE_BYTES => {
-                    return fs::read(path).ok().map(String::from_utf8_lossy_owned);
+                Entry::File { path, size } => {
+                    // A path cannot continue below a regular file.
+                    if !remaining.is_empty() {
+                        return None;
+                    }
+                    return read_regular_file(&path, size);
                 }
-                Entry::Symlink(_) | Entry::File { .. } => return None,
             }
         }
     }
+
+    // The path ends at a directory.
     None
+}
+
+fn read_regular_file(path: &Path, size: u64) -> Option<String> {
+    if size >= MAX_FILE_BYTES {
+        tracing::debug!(path = %path.display(), size, "ignoring an image's file that is too large");
+        return None;
+    }
+    match fs::read(path) {
+        Ok(bytes) => Some(String::from_utf8_lossy_owned(bytes)),
+        Err(error) => {
+            tracing::debug!(path = %path.display(), %error, "ignoring an image's file that cannot be read");
+            None
+        }
+    }
 }
 
 /// A directory entry as overlayfs would show it.

@@ -19,6 +19,7 @@ use kube_node_seam::{
 };
 use kube_node_seam::{Error, Result};
 use parking_lot::{Mutex, MutexGuard};
+use rustix::thread::CapabilitySet;
 use tokio::sync::{broadcast, watch};
 use tokio_stream::wrappers::BroadcastStream;
 
@@ -68,7 +69,7 @@ pub(super) struct EmbeddedRuntimeInner {
     pub(super) hierarchies: CgroupHierarchies,
     pub(super) launcher: ShimLauncher,
     /// This process's capability bounding set, which limits what containers can get.
-    pub(super) own_capabilities: u64,
+    pub(super) own_capabilities: CapabilitySet,
     /// Whether AppArmor profiles can be applied to containers.
     pub(super) apparmor: bool,
     pub(super) state: Mutex<EmbeddedRuntimeState>,

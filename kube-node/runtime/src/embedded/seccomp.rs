@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use kube_node_host::kernel::KernelVersion;
+use kube_node_host::kernel::{KernelVersion, ParseKernelVersionError};
 use kube_node_host::oci::{Seccomp, SeccompAction, SeccompArg, Syscall};
 use kube_node_seam::SecurityProfile;
 use kube_shared_base::bounded;
@@ -92,8 +92,8 @@ enum ProfileError {
     Read(#[from] std::io::Error),
     #[error(transparent)]
     Parse(#[from] serde_json::Error),
-    #[error("{text:?} is not a kernel version")]
-    KernelVersion { text: String },
+    #[error(transparent)]
+    KernelVersion(#[from] ParseKernelVersionError),
 }
 
 /// Builds the seccomp filter for a container with the given capabilities (`CAP_…`).
@@ -182,10 +182,7 @@ impl RuleConditions {
 
     fn minimum_kernel(&self) -> Result<Option<KernelVersion>, ProfileError> {
         let Some(text) = &self.min_kernel else { return Ok(None) };
-        match text.parse() {
-            Ok(version) => Ok(Some(version)),
-            Err(_) => Err(ProfileError::KernelVersion { text: text.clone() }),
-        }
+        Ok(Some(text.parse::<KernelVersion>()?))
     }
 }
 

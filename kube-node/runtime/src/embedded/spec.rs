@@ -15,6 +15,7 @@ use kube_node_host::oci::{
     Capabilities, Hooks, Linux, Namespace, NamespaceKind, Process, Propagation, Root, Seccomp, Spec, User,
 };
 use kube_node_seam::{ContainerConfig, ContainerSecurity, IdRange, MountPropagation, NamespaceMode};
+use rustix::thread::CapabilitySet;
 
 use self::error::SpecError;
 pub(super) use self::mounts::OciMountInputs;
@@ -39,7 +40,7 @@ pub(super) struct OciSpecInputs<'a> {
     /// The PID namespace to join, if the pod shares one or the container targets another container.
     pub(super) pid_namespace: Option<String>,
     /// The capabilities of the runtime's own process.
-    pub(super) own_capabilities: u64,
+    pub(super) own_capabilities: CapabilitySet,
     /// Whether the host uses cgroup v2.
     pub(super) cgroup_v2: bool,
     /// The pod's `/dev/shm` directory, if its containers share one.

@@ -111,7 +111,8 @@ fn limit_processes_without_cgroup(hierarchies: &CgroupHierarchies) -> io::Result
     if !user_namespace::is_nested() || hierarchies.enforces("pids") {
         return Ok(());
     }
-    let limit = hierarchies.pids_ceiling("/") / 4 * 3;
+    let Some(ceiling) = hierarchies.pids_ceiling("/") else { return Ok(()) };
+    let limit = ceiling / 4 * 3;
     if limit > 0 {
         setrlimit(Resource::Nproc, Rlimit { current: Some(limit), maximum: Some(limit) })?;
     }

@@ -61,8 +61,10 @@ impl CgroupTree {
 
     /// Returns how many processes and threads a cgroup can have, or 0 if they cannot be limited.
     pub(crate) async fn pids_ceiling(&self, group: &str) -> Result<u64> {
-        self.with_cgroup(group, |all, name| Ok(if all.enforces("pids") { all.pids_ceiling(name) } else { 0 }))
-            .await
+        self.with_cgroup(group, |all, name| {
+            Ok(if all.enforces("pids") { all.pids_ceiling(name).unwrap_or(0) } else { 0 })
+        })
+        .await
     }
 
     /// Returns whether the host can limit memory.

@@ -17,7 +17,7 @@ fn inputs<'a>(
         cgroup: "/kubepods/pod1/c",
         sandbox_dir: Path::new("/data/sandboxes/s"),
         pid_namespace: None,
-        own_capabilities: u64::MAX,
+        own_capabilities: CapabilitySet::all(),
         cgroup_v2: false,
         shm: Some("/data/sandboxes/s/shm".into()),
         storage: OciMountInputs { volumes: Some("/data/c/volumes".into()), ..OciMountInputs::default() },
