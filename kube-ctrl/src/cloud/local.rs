@@ -207,27 +207,30 @@ impl LocalBalancers {
         let desired = AddressUse::of(service);
         let current = previous.into_iter().chain(ingress_ips(service));
 
-        match self.choose(service, current, &desired, &users) {
+        let reason = match self.choose(service, current, &desired, &users) {
             Ok(address) => {
                 // Nothing would release the IP of a Service that has already left the cache.
                 if self.services.count_by_index(BY_UID, own_uid) > 0 {
                     assigned.insert(own_uid, Assignment { address, granted: desired });
                 }
-                Ok(address)
+                return Ok(address);
             }
-            // kube-proxy serves whatever address the status has, so a Service could take another one's port.
-            Err(reason)
-                if ingress_ips(service).any(|address| users.conflict(&address, &desired).is_some()) =>
-            {
-                Err(CloudError::Revoked(reason.to_string()))
-            }
-            Err(reason) => {
-                if ingress_ips(service).next().is_none() {
-                    assigned.remove(own_uid);
-                }
-                Err(CloudError::Failed(reason.to_string()))
-            }
+            Err(reason) => reason,
+        };
+
+        // kube-proxy serves whatever address the status has, so a Service could take another one's port.
+        let has_contested_ip =
+            ingress_ips(service).any(|address| users.conflict(&address, &desired).is_some());
+        if has_contested_ip {
+            return Err(CloudError::Revoked(reason.to_string()));
         }
+
+        // An IP that is still in the status is still served, and so stays assigned. Otherwise it is free again.
+        let has_published_ip = ingress_ips(service).next().is_some();
+        if !has_published_ip {
+            assigned.remove(own_uid);
+        }
+        Err(CloudError::Failed(reason.to_string()))
     }
 
     /// Chooses the IP that the Service requests, or else one that it has, one that it can share, or the first free one.
@@ -280,6 +283,7 @@ impl CloudProvider for LocalBalancers {
 #[async_trait]
 impl LoadBalancers for LocalBalancers {
     fn is_implemented_elsewhere(&self, service: &Service) -> bool {
+        // This provider assigns only IPs from its pool, so a hostname or any other IP is another provider's.
         ingress_entries(service).any(|ip| ip.is_none_or(|address| !self.range.contains(&address)))
     }
 

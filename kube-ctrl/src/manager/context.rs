@@ -32,19 +32,43 @@ pub(super) struct ControllerContext {
     pub(super) tasks: TaskTracker,
     pub(super) shutdown: CancellationToken,
     pub(super) client_factory: Option<ClientFactory>,
-    /// The service account of the next controller added, or `None` to use the manager's own client.
-    pub(super) account: Option<String>,
-    /// Whether the next controller added is a custom controller.
-    pub(super) is_custom: bool,
-    /// The metric names of the next work queues. The last name is reused for any further queues; if there is
-    /// none, the controller's name is used.
-    pub(super) queue_names: &'static [&'static str],
+    /// The settings of the controllers that are being added. Only [`Self::register`] replaces them.
+    pub(super) settings: ControllerSettings,
     pub(super) metrics: Metrics,
     pub(super) queues: Vec<Arc<Queue>>,
     pub(super) panics: watch::Sender<String>,
     pub(super) failure_log: Option<FailureLog>,
     /// Registered controllers whose workers wait for their informer caches to sync.
     pub(super) pending: Vec<PendingController>,
+}
+
+/// The settings of one controller, or of a group of controllers that are enabled together.
+#[derive(Default)]
+pub(super) struct ControllerSettings {
+    pub(super) origin: ControllerOrigin,
+    /// The service account, or `None` to use the manager's own client.
+    pub(super) account: Option<String>,
+    /// The metric names of the work queues that are still to be created.
+    pub(super) queue_names: &'static [&'static str],
+}
+
+/// The origin of a controller. A custom controller gets full objects from its informers, and no spare workers.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum ControllerOrigin {
+    #[default]
+    BuiltIn,
+    Custom,
+}
+
+impl ControllerSettings {
+    /// Returns the metric name of the next work queue, if there are any. The last name serves all further queues.
+    fn next_queue_name(&mut self) -> Option<&'static str> {
+        let (name, rest) = self.queue_names.split_first()?;
+        if !rest.is_empty() {
+            self.queue_names = rest;
+        }
+        Some(*name)
+    }
 }
 
 pub(super) struct PendingController {
@@ -55,9 +79,22 @@ pub(super) struct PendingController {
 }
 
 impl ControllerContext {
+    /// Runs `add_controllers`, and applies `settings` to every controller that it adds.
+    pub(super) fn register(
+        &mut self,
+        settings: ControllerSettings,
+        add_controllers: impl FnOnce(&mut Self) -> Result<()>,
+    ) -> Result<()> {
+        self.settings = settings;
+        add_controllers(self)
+    }
+
     /// Registers a controller. Its workers start once the informer caches that it requests have synced.
     pub(super) fn add<R: Reconcile>(&mut self, make: impl FnOnce(&Arc<Informers>) -> R) -> Result<()> {
-        let fields = if self.is_custom { CachedFields::All } else { CachedFields::Lean };
+        let fields = match self.settings.origin {
+            ControllerOrigin::BuiltIn => CachedFields::Lean,
+            ControllerOrigin::Custom => CachedFields::All,
+        };
         let informers = Arc::new(self.informers.share(self.client(), fields));
         self.wire(Arc::new(DynControllerAdapter(Arc::new(make(&informers)))), informers);
         Ok(())
@@ -85,12 +122,13 @@ impl ControllerContext {
         let executor = Executor::new(informers.clone(), recorder, name);
 
         // A single worker, or the number that a custom controller asks for, may be what keeps it correct.
+        let is_custom = self.settings.origin == ControllerOrigin::Custom;
         let mut workers = controller.workers();
-        if workers > 1 && !self.is_custom {
+        if workers > 1 && !is_custom {
             workers = queue.add_spare_workers(workers);
         }
 
-        let failure_log = if self.is_custom { self.failure_log.clone() } else { None };
+        let failure_log = if is_custom { self.failure_log.clone() } else { None };
         if let Some(log) = &failure_log {
             log.register(name, &informers);
         }
@@ -118,18 +156,14 @@ impl ControllerContext {
 
     /// Returns the client for the next controller added, using its service account if configured.
     pub(super) fn client(&self) -> Client {
-        match (&self.client_factory, &self.account) {
+        match (&self.client_factory, &self.settings.account) {
             (Some(client_of), Some(account)) => client_of(account),
             _ => self.informers.client(),
         }
     }
 
     fn queue(&mut self, controller: &'static str) -> Arc<Queue> {
-        let name = self.queue_names.first().copied().unwrap_or(controller);
-        if self.queue_names.len() > 1 {
-            self.queue_names = &self.queue_names[1..];
-        }
-
+        let name = self.settings.next_queue_name().unwrap_or(controller);
         let queue =
             Arc::new(Queue::with_metrics(self.config.queue_capacity, self.metrics.queue_metrics(name)));
         queue.register_metrics(name, &self.metrics);

@@ -1,6 +1,6 @@
 //! The controller manager, which runs the configured controllers.
 
-use super::context::{ClientFactory, ControllerContext};
+use super::context::{ClientFactory, ControllerContext, ControllerOrigin, ControllerSettings};
 use super::descriptors::CONTROLLER_DESCRIPTORS;
 use crate::auth::certificates::{Authority, BUILTIN_SIGNERS};
 use crate::config::Config;
@@ -72,13 +72,6 @@ impl fmt::Debug for ControllerManager {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ControllerManager").field("config", &self.config).finish_non_exhaustive()
     }
-}
-
-/// The origin of a controller, which decides whether its informers cache full objects.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum ControllerOrigin {
-    BuiltIn,
-    Custom,
 }
 
 impl ControllerManager {
@@ -174,11 +167,10 @@ impl ControllerManager {
     ) -> Self {
         // An empty name from a caller names no account, so the manager's own client is used.
         let account = account.filter(|name| !name.is_empty()).map(str::to_owned);
-        self.custom_controllers.push(Box::new(move |context| {
-            context.account = account;
-            context.is_custom = origin == ControllerOrigin::Custom;
-            context.add(make)
-        }));
+        // Without a name of its own, the work queue gets the controller's.
+        let settings = ControllerSettings { origin, account, queue_names: &[] };
+        self.custom_controllers
+            .push(Box::new(move |context| context.register(settings, |context| context.add(make))));
         self
     }
 
@@ -209,9 +201,7 @@ impl ControllerManager {
             tasks: tasks.clone(),
             shutdown: shutdown.clone(),
             client_factory: self.client_factory,
-            account: None,
-            is_custom: false,
-            queue_names: &[],
+            settings: ControllerSettings::default(),
             metrics: self.metrics,
             queues: Vec::new(),
             panics: self.panics,
@@ -223,13 +213,13 @@ impl ControllerManager {
         for descriptor in CONTROLLER_DESCRIPTORS.iter().filter(|descriptor| self.config.runs(descriptor.name))
         {
             let names = controller_names::names(descriptor.name);
-            context.account = names.account.map(str::to_owned);
-            context.queue_names = names.queues;
-            (descriptor.start)(&mut context)?;
+            let settings = ControllerSettings {
+                origin: ControllerOrigin::BuiltIn,
+                account: names.account.map(str::to_owned),
+                queue_names: names.queues,
+            };
+            context.register(settings, descriptor.start)?;
         }
-
-        // The queue of a custom controller has the controller's name.
-        context.queue_names = &[];
         for register in self.custom_controllers {
             register(&mut context)?;
         }

@@ -56,8 +56,16 @@ struct InformerFactoryState {
     decoders: Option<Handle>,
     discovery: Arc<DiscoveryCache>,
     server_version: Arc<ServerVersionCache>,
-    /// The kinds that are cached as full objects; `None` means all kinds.
-    full_kinds: Option<HashSet<TypeId>>,
+    full_kinds: FullKinds,
+}
+
+/// The kinds that are cached as full objects.
+#[derive(Default)]
+enum FullKinds {
+    #[default]
+    All,
+    /// Only the kinds that were requested through a handle with [`CachedFields::All`].
+    Requested(HashSet<TypeId>),
 }
 
 /// Returns the decoder that keeps all fields, or the one that drops the fields that no controller reads.
@@ -157,7 +165,10 @@ impl InformerMetricsSource for Arc<dyn DynInformer> {
 
 impl InformerFactoryState {
     fn caches_full_objects(&self, kind: TypeId) -> bool {
-        self.full_kinds.as_ref().is_none_or(|full_objects| full_objects.contains(&kind))
+        match &self.full_kinds {
+            FullKinds::All => true,
+            FullKinds::Requested(kinds) => kinds.contains(&kind),
+        }
     }
 
     fn typed_informer<K: TypedResource>(&self) -> Option<Informer<K>> {
@@ -194,7 +205,7 @@ impl Informers {
         let state = InformerFactoryState {
             seed,
             decoders,
-            full_kinds: Some(HashSet::new()),
+            full_kinds: FullKinds::Requested(HashSet::new()),
             ..InformerFactoryState::default()
         };
         Self { shared: Arc::new(Mutex::new(state)), full_objects: false, ..Self::new(client, seed) }
@@ -241,7 +252,7 @@ impl Informers {
         // The trimmed pod is private, so only this crate's controllers read it, even if added as custom ones.
         if self.full_objects
             && TypeId::of::<K>() != TypeId::of::<Pod>()
-            && let Some(kinds) = &mut state.full_kinds
+            && let FullKinds::Requested(kinds) = &mut state.full_kinds
         {
             kinds.insert(TypeId::of::<K>());
         }

@@ -260,13 +260,13 @@ impl Queue {
     }
 
     /// Whether the queue has dropped keys for lack of capacity since the last call.
-    pub(crate) fn overflowed(&self) -> bool {
+    pub(crate) fn take_overflowed(&self) -> bool {
         std::mem::take(&mut self.state.lock().overflowed)
     }
 
     /// Waits until the queue has overflowed and dropped keys.
     pub(super) async fn wait_for_overflow(&self) {
-        while !self.overflowed() {
+        while !self.take_overflowed() {
             self.full.notified().await;
         }
     }
@@ -344,16 +344,22 @@ impl WorkQueueState {
 
     /// Schedules a key to be added at `at`. Returns false if too many keys are delayed.
     fn delay(&mut self, key: Key, at: Instant, capacity: usize) -> bool {
-        match self.ready_at.get(&key).copied() {
-            Some(earlier) if earlier <= at => return true,
-            Some(later) => _ = self.delayed.remove(&(later, key.clone())),
-            None if self.delayed_occupancy.try_reserve(&key, capacity) => {}
-            None => {
+        if let Some(scheduled) = self.ready_at.get(&key).copied() {
+            // A key has only one deadline, the earliest, and keeps the room that it has reserved.
+            if scheduled <= at {
+                return true;
+            }
+            self.delayed.remove(&(scheduled, key.clone()));
+        } else {
+            let has_room = self.delayed_occupancy.try_reserve(&key, capacity);
+            if !has_room {
+                // The key is dropped. If its object is gone it never returns, and nothing would free its backoff.
                 self.overflowed = true;
                 self.retries.forget(&key);
                 return false;
             }
         }
+
         self.ready_at.insert(key.clone(), at);
         self.delayed.insert((at, key));
         true

@@ -73,8 +73,8 @@ async fn full_queue_drops_keys_and_reports_overflow() {
     let queue = Queue::new(2);
     ["a", "b", "c"].iter().for_each(|name| queue.add(key(name)));
     assert_eq!(queue.len(), 2);
-    assert!(queue.overflowed());
-    assert!(!queue.overflowed(), "said once");
+    assert!(queue.take_overflowed());
+    assert!(!queue.take_overflowed(), "said once");
     queue.close();
     assert_eq!(queue.next().await, None);
 }
@@ -83,7 +83,7 @@ async fn full_queue_drops_keys_and_reports_overflow() {
 fn queue_capacity_limits_total_key_bytes() {
     let queue = Queue::new(1000);
     (0..9).for_each(|number| queue.add(key(&format!("{number}{}", "x".repeat(100_000)))));
-    assert_eq!((queue.len(), queue.overflowed()), (3, true));
+    assert_eq!((queue.len(), queue.take_overflowed()), (3, true));
 }
 
 #[tokio::test(start_paused = true)]

@@ -89,7 +89,7 @@ impl Worker {
         }
     }
 
-    /// Reconciles a key once, and records its cost.
+    /// Reconciles a key once, and records its cost. Returns the delay after which to requeue the key, if any.
     async fn reconcile(
         &self,
         key: &Key,
@@ -109,6 +109,7 @@ impl Worker {
         if !plan.actions.is_empty() {
             *requested_cooldown = view.cooldown();
         }
+
         let steps = ActionCounts::from_actions(&plan.actions);
         let outcome = executor.run(plan.actions).await;
         let report = timed(async { view.report(&outcome, self.clock.now()) }, busy).await;
@@ -120,6 +121,8 @@ impl Worker {
             now: self.clock.now(),
         };
         let samples = view.count(&summary);
+
+        // A report that fails is retried with the whole reconcile, which would then count the same things again.
         let reported = executor.run(report.actions).await;
         if reported.is_ok() {
             for sample in samples {
@@ -147,7 +150,9 @@ impl Worker {
                     self.queue.add_after(key.clone(), delay);
                 }
             }
+            // Nothing can be created in a terminating namespace, so a retry would fail too.
             Err(Error::Terminating(_)) => self.forget_failures(key),
+            // Waiting for another component has a backoff, but does not count towards `PERSISTENT_FAILURES`.
             Err(error @ Error::Pending(_)) => {
                 self.record_failure(key, &error);
                 self.queue.add_rate_limited(key.clone());
@@ -208,6 +213,7 @@ impl Worker {
         self.retry_counted_failure(key, executor, error, self.queue.count_failure(key));
     }
 
+    /// Requeues a key that has failed `failures` times in a row, and reports it once the failure is persistent.
     fn retry_counted_failure(&self, key: &Key, executor: &Executor, error: &dyn fmt::Display, failures: u32) {
         self.record_failure(key, error);
         self.queue.add_failed(key.clone(), Duration::MAX);
@@ -215,7 +221,10 @@ impl Worker {
         if failures < PERSISTENT_FAILURES {
             return;
         }
-        if (failures == PERSISTENT_FAILURES || failures.is_power_of_two()) && self.may_warn(key) {
+
+        // The warning is repeated only when the count reaches a power of two, so it becomes ever rarer.
+        let is_warning_due = failures == PERSISTENT_FAILURES || failures.is_power_of_two();
+        if is_warning_due && self.may_warn(key) {
             tracing::warn!(controller = self.controller.name(), %key, failures, %error, "reconcile keeps failing");
         }
         if let Some(resource) = self.queue.primary.get() {

@@ -77,8 +77,40 @@ pub(crate) struct ResourceQuotaController {
     claims: Informer<PersistentVolumeClaim>,
     dynamic_informers: DynamicInformers,
     clock: crate::Clock,
-    /// The quota usage of each object, keyed by UID, with the resourceVersion it was computed from.
-    usage_cache: Mutex<HashMap<String, (String, Arc<Amounts>)>>,
+    /// The quota usage of each object, keyed by UID.
+    usage_cache: Mutex<HashMap<String, CachedUsage>>,
+}
+
+/// The quota usage of one version of an object.
+#[derive(Debug)]
+struct CachedUsage {
+    resource_version: String,
+    amounts: Arc<Amounts>,
+}
+
+/// Decides which objects a quota counts.
+struct QuotaScopes {
+    /// The quota's spec as JSON, which is the form that the rules shared with quota admission read.
+    spec: Value,
+    /// Whether the spec has `scopes` or a `scopeSelector`.
+    is_restricted: bool,
+}
+
+impl QuotaScopes {
+    fn of(quota: &ResourceQuota) -> Self {
+        match &quota.spec {
+            Some(spec) => {
+                let is_restricted = spec.scopes.is_some() || spec.scope_selector.is_some();
+                Self { spec: to_json(spec), is_restricted }
+            }
+            None => Self { spec: json!({}), is_restricted: false },
+        }
+    }
+
+    fn matches(&self, resource: GroupResource<'_>, object: &impl Serialize) -> bool {
+        // A quota without scopes counts every object, so none has to be converted to JSON.
+        !self.is_restricted || is_about(&self.spec, resource.group, resource.plural, &to_json(object))
+    }
 }
 
 /// A ResourceQuota and its usage.
@@ -113,11 +145,11 @@ impl ResourceQuotaController {
     fn usage<K: Resource + Serialize>(&self, resource: GroupResource<'_>, object: &K) -> Arc<Amounts> {
         let meta = object.meta();
         let uid = meta.uid.clone().unwrap_or_default();
-        let version = meta.resource_version.clone().unwrap_or_default();
-        if let Some((cached_version, amounts)) = self.usage_cache.lock().get(&uid)
-            && *cached_version == version
+        let resource_version = meta.resource_version.clone().unwrap_or_default();
+        if let Some(cached) = self.usage_cache.lock().get(&uid)
+            && cached.resource_version == resource_version
         {
-            return amounts.clone();
+            return cached.amounts.clone();
         }
 
         let amounts = Arc::new(resource.usage(object));
@@ -126,7 +158,7 @@ impl ResourceQuotaController {
         if cache.len() >= USAGE_CACHE_CAPACITY {
             cache.clear();
         }
-        cache.insert(uid, (version, amounts.clone()));
+        cache.insert(uid, CachedUsage { resource_version, amounts: amounts.clone() });
         amounts
     }
 
@@ -135,12 +167,11 @@ impl ResourceQuotaController {
         &self,
         resource: GroupResource<'_>,
         objects: &[Arc<K>],
-        spec: &Value,
+        scopes: &QuotaScopes,
     ) -> Amounts {
-        let has_scopes = !spec["scopes"].is_null() || !spec["scopeSelector"].is_null();
         let mut sum = Amounts::new();
         for object in objects {
-            if !has_scopes || is_about(spec, resource.group, resource.plural, &to_json(object.as_ref())) {
+            if scopes.matches(resource, object.as_ref()) {
                 add(&mut sum, &self.usage(resource, object.as_ref()));
             }
         }
@@ -153,31 +184,31 @@ impl ResourceQuotaController {
         &self,
         resource: GroupResource<'_>,
         namespace: &str,
-        spec: &Value,
+        scopes: &QuotaScopes,
     ) -> Result<Option<Amounts>> {
         let total = match resource {
             // DeviceClasses are cluster-scoped, and are watched only to tell what a claim uses.
             DEVICE_CLASSES => return Ok(None),
-            PODS => self.pod_total(namespace, spec),
-            SERVICES => self.sum(resource, &self.services.in_namespace(namespace), spec),
-            VOLUME_CLAIMS => self.sum(resource, &self.claims.in_namespace(namespace), spec),
+            PODS => self.pod_total(namespace, scopes),
+            SERVICES => self.sum(resource, &self.services.in_namespace(namespace), scopes),
+            VOLUME_CLAIMS => self.sum(resource, &self.claims.in_namespace(namespace), scopes),
             _ => match self.dynamic_informers.get(resource, &self.quotas).await? {
-                Some(objects) => self.sum(resource, &objects.in_namespace(namespace), spec),
+                Some(objects) => self.sum(resource, &objects.in_namespace(namespace), scopes),
                 None => return Ok(None),
             },
         };
         Ok(Some(total))
     }
 
-    fn pod_total(&self, namespace: &str, spec: &Value) -> Amounts {
+    fn pod_total(&self, namespace: &str, scopes: &QuotaScopes) -> Amounts {
         let now = self.clock.now();
         let pods = self.pods.in_namespace(namespace);
         let (overdue, live): (Vec<_>, Vec<_>) =
             pods.into_iter().partition(|pod| is_past_grace_period(pod, now));
-        let mut total = self.sum(PODS, &live, spec);
+        let mut total = self.sum(PODS, &live, scopes);
 
         // A pod past its grace period is charged only as a stored object, in `count/pods`.
-        let mut stored = self.sum(PODS, &overdue, spec);
+        let mut stored = self.sum(PODS, &overdue, scopes);
         stored.retain(|name, _| *name == count(PODS.group, PODS.plural));
         add(&mut total, &stored);
         total
@@ -187,7 +218,7 @@ impl ResourceQuotaController {
     async fn claimed_extended_resources(
         &self,
         namespace: &str,
-        spec: &Value,
+        scopes: &QuotaScopes,
         names: &[String],
     ) -> Result<Amounts> {
         if !names.iter().any(|name| may_be_extended_resource(name)) {
@@ -197,10 +228,11 @@ impl ResourceQuotaController {
         if !names.iter().any(|name| classes.charges(name)) {
             return Ok(Amounts::new());
         }
+
         let claims = self.objects(RESOURCE_CLAIMS, namespace).await?;
         let claims = claims
             .iter()
-            .filter(|claim| is_about(spec, RESOURCE_CLAIMS.group, RESOURCE_CLAIMS.plural, claim));
+            .filter(|claim| is_about(&scopes.spec, RESOURCE_CLAIMS.group, RESOURCE_CLAIMS.plural, claim));
         let mut used =
             classes.usage(claims, |name| Some(to_json(self.pods.get(&Key::new(namespace, name))?.as_ref())));
         used.retain(|name, _| names.contains(name));
@@ -294,7 +326,7 @@ impl Reconcile for ResourceQuotaController {
 
     async fn observe(&self, key: &Key) -> Result<Option<ResourceQuotaReconcileInput>> {
         let Some(quota) = self.quotas.get(key) else { return Ok(None) };
-        let spec = quota.spec.as_ref().map_or_else(|| json!({}), to_json);
+        let scopes = QuotaScopes::of(&quota);
         let names: Vec<String> = hard(&quota).into_keys().collect();
 
         // Several names may charge the same objects, which are summed only once.
@@ -302,13 +334,13 @@ impl Reconcile for ResourceQuotaController {
             names.iter().filter_map(|name| GroupResource::charged_for(name)).collect();
         let mut used = Amounts::new();
         for resource in resources {
-            let Some(total) = self.total(resource, &key.namespace, &spec).await? else { continue };
+            let Some(total) = self.total(resource, &key.namespace, &scopes).await? else { continue };
             for name in names.iter().filter(|name| GroupResource::charged_for(name) == Some(resource)) {
                 used.insert(name.clone(), total.get(name).copied().unwrap_or(Amount::from(0)));
             }
         }
 
-        add(&mut used, &self.claimed_extended_resources(&key.namespace, &spec, &names).await?);
+        add(&mut used, &self.claimed_extended_resources(&key.namespace, &scopes, &names).await?);
         Ok(Some(ResourceQuotaReconcileInput { quota, used }))
     }
 

@@ -14,8 +14,25 @@ pub(super) struct StorageVersionMigration {
     #[serde(flatten)]
     pub(super) types: Option<TypeMeta>,
     pub(super) metadata: ObjectMeta,
-    pub(super) spec: serde_json::Value,
+    pub(super) spec: StorageVersionMigrationSpec,
     pub(super) status: StorageVersionMigrationStatus,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct StorageVersionMigrationSpec {
+    /// The resource whose objects are rewritten.
+    resource: GroupResource,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct GroupResource {
+    /// The API group, which is absent or empty for the core group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    group: Option<String>,
+    /// The resource's plural name.
+    resource: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -43,10 +60,8 @@ impl StorageVersionMigration {
 
     /// Returns the resource to migrate, as `plural.group`.
     pub(super) fn group_resource(&self) -> String {
-        let resource = &self.spec["resource"];
-        let plural = resource["resource"].as_str().unwrap_or_default();
-        let group = resource["group"].as_str().unwrap_or_default();
-        format!("{plural}.{group}")
+        let GroupResource { group, resource } = &self.spec.resource;
+        format!("{resource}.{}", group.as_deref().unwrap_or_default())
     }
 }
 

@@ -25,11 +25,12 @@ use crate::error::{Error, Result};
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
 use jiff::Timestamp;
 use k8s_openapi::ByteString;
+use k8s_openapi::api::authorization::v1::{ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec};
 use k8s_openapi::api::certificates::v1::{
     CertificateSigningRequest as Csr, CertificateSigningRequestCondition,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kube::api::{Api, ApiResource, DynamicObject, PostParams};
+use kube::api::{Api, PostParams};
 use request::{API_SERVER_CLIENT, KUBELET_CLIENT, KUBELET_SERVING, LEGACY_UNKNOWN, ParsedCsr};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -77,14 +78,15 @@ fn has_certificate(request: &Csr) -> bool {
 
 /// Returns a CSR status with the existing conditions and one new condition appended.
 fn status_with_condition(request: &Csr, type_: &str, reason: &str, message: &str, now: Timestamp) -> Value {
-    let mut conditions: Vec<Value> = conditions(request).iter().map(|existing| json!(existing)).collect();
-    conditions.push(json!({
-        "type": type_,
-        "status": "True",
-        "reason": reason,
-        "message": message,
-        "lastUpdateTime": Time(now),
-    }));
+    let mut conditions = conditions(request).to_vec();
+    conditions.push(CertificateSigningRequestCondition {
+        type_: type_.to_owned(),
+        status: "True".to_owned(),
+        reason: Some(reason.to_owned()),
+        message: Some(message.to_owned()),
+        last_update_time: Some(Time(now)),
+        last_transition_time: None,
+    });
     json!({"conditions": conditions})
 }
 
@@ -102,36 +104,27 @@ impl CsrApprover {
     /// Checks with a `SubjectAccessReview` whether the requester may create this subresource of
     /// `certificatesigningrequests`.
     async fn is_allowed(&self, request: &Csr, subresource: &str) -> Result<bool> {
-        let spec = &request.spec;
-        let review = json!({
-            "apiVersion": "authorization.k8s.io/v1",
-            "kind": "SubjectAccessReview",
-            "metadata": {},
-            "spec": {
-                "user": spec.username,
-                "uid": spec.uid,
-                "groups": spec.groups,
-                "extra": spec.extra,
-                "resourceAttributes": {
-                    "group": "certificates.k8s.io",
-                    "version": "*",
-                    "resource": "certificatesigningrequests",
-                    "subresource": subresource,
-                    "verb": "create",
-                },
-            },
-        });
-
-        let resource = ApiResource {
-            group: "authorization.k8s.io".into(),
-            version: "v1".into(),
-            api_version: "authorization.k8s.io/v1".into(),
-            kind: "SubjectAccessReview".into(),
-            plural: "subjectaccessreviews".into(),
+        let attributes = ResourceAttributes {
+            group: Some("certificates.k8s.io".to_owned()),
+            version: Some("*".to_owned()),
+            resource: Some("certificatesigningrequests".to_owned()),
+            subresource: Some(subresource.to_owned()),
+            verb: Some("create".to_owned()),
+            ..ResourceAttributes::default()
         };
-        let reviews: Api<DynamicObject> = Api::all_with(self.informers.client(), &resource);
-        let response = reviews.create(&PostParams::default(), &serde_json::from_value(review)?).await?;
-        Ok(response.data["status"]["allowed"] == true)
+        let spec = SubjectAccessReviewSpec {
+            user: request.spec.username.clone(),
+            uid: request.spec.uid.clone(),
+            groups: request.spec.groups.clone(),
+            extra: request.spec.extra.clone(),
+            resource_attributes: Some(attributes),
+            ..SubjectAccessReviewSpec::default()
+        };
+        let review = SubjectAccessReview { spec, ..SubjectAccessReview::default() };
+
+        let reviews: Api<SubjectAccessReview> = Api::all(self.informers.client());
+        let response = reviews.create(&PostParams::default(), &review).await?;
+        Ok(response.status.is_some_and(|status| status.allowed))
     }
 }
 

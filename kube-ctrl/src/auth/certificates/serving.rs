@@ -1,6 +1,7 @@
 //! Auto-approval of kubelet serving CSRs.
 
 mod address_owners;
+mod reason;
 mod reserved;
 #[cfg(test)]
 mod tests;
@@ -14,6 +15,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest as Csr;
 use k8s_openapi::api::core::v1::{ConfigMap, Endpoints, Node, Service};
 use kube::api::Api;
+use reason::ManualApprovalReason;
 use reserved::ManualApprovalSans;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -182,24 +184,26 @@ fn manual_approval_reason(
     owners: AddressOwners<'_>,
     api_server_ips: &BTreeSet<IpAddr>,
     reserved: &ManualApprovalSans,
-) -> Option<String> {
+) -> Option<ManualApprovalReason> {
     let usages = request.spec.usages.as_deref().unwrap_or_default();
-    let Ok(requested) = ParsedCsr::parse(&request.spec.request.0) else {
-        return Some("the CSR cannot be parsed".into());
+    let requested = match ParsedCsr::parse(&request.spec.request.0) {
+        Ok(requested) => requested,
+        Err(error) => return Some(ManualApprovalReason::UnparsableRequest(error)),
     };
     if let Err(error) = requested.validate(KUBELET_SERVING, usages) {
-        return Some(error.to_string());
+        return Some(ManualApprovalReason::Invalid(error));
     }
     if request.spec.username.as_deref() != Some(&requested.common_name) {
-        return Some(format!("common name {:?} is not the requester", requested.common_name));
+        return Some(ManualApprovalReason::NotRequester { common_name: requested.common_name });
     }
-    if let Some(server) = node_ips(node).find(|ip| api_server_ips.contains(ip)) {
-        return Some(format!("the API server is at {server}"));
+    if let Some(ip) = node_ips(node).find(|ip| api_server_ips.contains(ip)) {
+        return Some(ManualApprovalReason::ApiServerMachine { ip });
     }
 
     let san_extension = requested.san_extension.as_deref().unwrap_or_default();
-    let Ok((_, names)) = SubjectAlternativeName::from_der(san_extension) else {
-        return Some("the subject alternative names cannot be parsed".into());
+    let names = match SubjectAlternativeName::from_der(san_extension) {
+        Ok((_, names)) => names,
+        Err(error) => return Some(ManualApprovalReason::UnparsableNames(error)),
     };
     names.general_names.iter().find_map(|name| name_error(name, node, owners, reserved))
 }
@@ -210,16 +214,22 @@ fn name_error(
     node: &Node,
     owners: AddressOwners<'_>,
     reserved: &ManualApprovalSans,
-) -> Option<String> {
+) -> Option<ManualApprovalReason> {
     match name {
-        GeneralName::DNSName(name) if reserved.has_name(name) => Some(format!("{name} is reserved")),
-        GeneralName::DNSName(name) => owners.dns_name_error(name, node),
-        GeneralName::IPAddress(bytes) => match ip_from_bytes(bytes) {
-            None => Some("an IP address SAN cannot be parsed".into()),
-            Some(ip) if reserved.has_ip(ip) => Some(format!("{ip} is reserved")),
-            Some(ip) => owners.ip_error(ip, node),
-        },
-        other => Some(format!("{other} is not the node's own name")),
+        GeneralName::DNSName(name) => {
+            if reserved.has_name(name) {
+                return Some(ManualApprovalReason::Reserved { requested: (*name).to_owned() });
+            }
+            owners.dns_name_error(name, node)
+        }
+        GeneralName::IPAddress(bytes) => {
+            let Some(ip) = ip_from_bytes(bytes) else { return Some(ManualApprovalReason::UnparsableIp) };
+            if reserved.has_ip(ip) {
+                return Some(ManualApprovalReason::Reserved { requested: ip.to_string() });
+            }
+            owners.ip_error(ip, node)
+        }
+        other => Some(ManualApprovalReason::NotOwnName { requested: other.to_string() }),
     }
 }
 

@@ -14,9 +14,10 @@ use crate::objects::metadata::annotation;
 use crate::runner::{Action, Delete, Informer, Informers, Key, Plan, Reconcile, Target, Wiring};
 use jiff::Timestamp;
 use k8s_openapi::ByteString;
+use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec};
 use k8s_openapi::api::core::v1::{Secret, ServiceAccount};
 use kube::api::{Api, PostParams};
-use serde_json::{Value, json};
+use kube_ctrl_informer::Field;
 use std::sync::Arc;
 
 const TOKEN_SECRET_TYPE: &str = "kubernetes.io/service-account-token";
@@ -105,25 +106,22 @@ impl TokenController {
     }
 
     async fn request_token(&self, account: &Key, secret: &Secret) -> Result<String> {
-        let accounts: Api<ServiceAccount> = Api::namespaced(self.informers.client(), &account.namespace);
-        let request = json!({
-            "apiVersion": "authentication.k8s.io/v1",
-            "kind": "TokenRequest",
-            "spec": {
-                "audiences": [],
-                "expirationSeconds": MAX_EXPIRATION_SECONDS,
-                "boundObjectRef": {
-                    "apiVersion": "v1",
-                    "kind": "Secret",
-                    "name": secret.metadata.name,
-                    "uid": secret.metadata.uid,
-                },
-            },
-        });
+        let spec = TokenRequestSpec {
+            expiration_seconds: Some(MAX_EXPIRATION_SECONDS),
+            bound_object_ref: Some(BoundObjectReference {
+                api_version: Some("v1".to_owned()),
+                kind: Some("Secret".to_owned()),
+                name: secret.metadata.name.clone(),
+                uid: secret.metadata.uid.clone(),
+            }),
+            ..TokenRequestSpec::default()
+        };
+        let request = TokenRequest { spec: Field::of(spec), ..TokenRequest::default() };
 
-        let response: Value =
+        let accounts: Api<ServiceAccount> = Api::namespaced(self.informers.client(), &account.namespace);
+        let response: TokenRequest =
             accounts.create_subresource("token", &account.name, &PostParams::default(), &request).await?;
-        let token = response["status"]["token"].as_str().map(str::to_owned);
+        let token = response.status.map(|status| status.token.value()).filter(|token| !token.is_empty());
         token.ok_or_else(|| Error::Pending(format!("no token for the service account {account}")))
     }
 }

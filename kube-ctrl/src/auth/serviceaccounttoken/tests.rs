@@ -2,6 +2,7 @@ use super::cleaner::{UnreferencedToken, next_action};
 use super::*;
 use crate::config::Config;
 use crate::runner::Object;
+use serde_json::{Value, json};
 
 fn secret(data: Value, labels: Value) -> Arc<Secret> {
     let annotations = json!({ACCOUNT_NAME_ANNOTATION: "bot"});

@@ -209,14 +209,23 @@ impl ServiceController {
         match result {
             Err(CloudError::RetryAfter(_, after)) => return *after,
             Err(CloudError::Failed(_)) => cached.failures += 1,
+            // The Service loses its addresses, so even its previous configuration would have to be applied again.
             Err(CloudError::Revoked(_)) => {
-                *cached = CachedLoadBalancer { applied: None, failures: cached.failures + 1 }
+                cached.applied = None;
+                cached.failures += 1;
             }
-            _ => *cached = CachedLoadBalancer { applied: desired, failures: 0 },
+            // The provider has nothing left to do until the inputs change.
+            Ok(_) | Err(CloudError::ImplementedElsewhere) => {
+                *cached = CachedLoadBalancer { applied: desired, failures: 0 };
+            }
         }
 
-        let doublings = cached.failures.saturating_sub(1).min(10);
-        INITIAL_RETRY_DELAY.saturating_mul(1 << doublings).min(MAX_RETRY_DELAY)
+        let factor = 2u32.saturating_pow(cached.failures.saturating_sub(1));
+        INITIAL_RETRY_DELAY.saturating_mul(factor).min(MAX_RETRY_DELAY)
+    }
+
+    fn is_implemented_elsewhere(&self, service: &Service) -> bool {
+        self.cloud.load_balancers().is_some_and(|balancers| balancers.is_implemented_elsewhere(service))
     }
 
     async fn ensure_load_balancer(
@@ -305,17 +314,19 @@ impl Reconcile for ServiceController {
             return Ok(Some(view));
         }
 
-        Ok(match (wants_load_balancer(&service), has_finalizer(&service)) {
-            (false, false) => None,
-            (true, false)
-                if self.cloud.load_balancers().is_some_and(|all| all.is_implemented_elsewhere(&service)) =>
-            {
-                None
+        // The finalizer is added before the provider is first called, so a Service without it has nothing to remove.
+        if !has_finalizer(&service) {
+            if !wants_load_balancer(&service) || self.is_implemented_elsewhere(&service) {
+                return Ok(None);
             }
-            (true, false) => Some(LoadBalancerReconcileInput::Unprotected(service)),
-            (true, true) => self.ensure_load_balancer(key, service).await,
-            (false, true) => self.remove_load_balancer(key, service).await,
-        })
+            return Ok(Some(LoadBalancerReconcileInput::Unprotected(service)));
+        }
+
+        if wants_load_balancer(&service) {
+            Ok(self.ensure_load_balancer(key, service).await)
+        } else {
+            Ok(self.remove_load_balancer(key, service).await)
+        }
     }
 
     fn plan(&self, view: &LoadBalancerReconcileInput, now: Timestamp) -> Plan {

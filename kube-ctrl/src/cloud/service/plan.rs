@@ -47,9 +47,14 @@ fn set_status(service: &Service, balancer: Value) -> Action {
     Patch { target: Target::of(service), subresource: Some("status"), body }.into()
 }
 
-fn failure_plan(service: &Service, verb: &str, error: &CloudError, retry: Duration) -> Plan {
+fn clear_status(service: &Service) -> Action {
+    // In a merge patch, null removes the field.
+    set_status(service, Value::Null)
+}
+
+fn failure_event(service: &Service, verb: &str, error: &CloudError) -> Action {
     let message = format!("Error syncing load balancer: failed to {verb} load balancer: {error}");
-    Plan::of(vec![event(service, Severity::Warning, "SyncLoadBalancerFailed", &message)]).again_after(retry)
+    event(service, Severity::Warning, "SyncLoadBalancerFailed", &message)
 }
 
 fn deleting_event(service: &Service) -> Action {
@@ -101,45 +106,46 @@ pub(in crate::cloud) fn plan_service(view: &LoadBalancerReconcileInput, now: Tim
             event(service, Severity::Normal, "EnsuringLoadBalancer", "Ensuring load balancer"),
             add_finalizer(service),
         ]),
-        LoadBalancerReconcileInput::Balanced { answer: Err(CloudError::ImplementedElsewhere), .. } => {
-            Plan::nothing()
-        }
-        LoadBalancerReconcileInput::Balanced {
-            service,
-            answer: Err(error @ CloudError::Revoked(_)),
-            retry,
-            ..
-        } => {
-            let mut plan = failure_plan(service, "ensure", error, *retry);
-            plan.actions.insert(0, set_status(service, Value::Null));
-            plan
-        }
-        LoadBalancerReconcileInput::Balanced {
-            service, answer: Err(error), is_update: true, retry, ..
-        } => {
-            let message = format!("Error updating load balancer with new hosts: {error}");
-            Plan::of(vec![event(service, Severity::Warning, "UpdateLoadBalancerFailed", &message)])
-                .again_after(*retry)
-        }
-        LoadBalancerReconcileInput::Balanced { service, answer: Err(error), retry, .. } => {
-            failure_plan(service, "ensure", error, *retry)
-        }
-        LoadBalancerReconcileInput::Balanced {
-            service, answer: Ok(status), has_nodes, is_update, ..
-        } => plan_ensured(service, status, *has_nodes, *is_update),
-        LoadBalancerReconcileInput::Removed { service, answer: Err(error), retry }
-            if *error != CloudError::ImplementedElsewhere =>
+        LoadBalancerReconcileInput::Balanced { service, answer, has_nodes, is_update, retry } => match answer
         {
-            let mut plan = failure_plan(service, "delete", error, *retry);
-            plan.actions.insert(0, deleting_event(service));
-            plan
-        }
-        // Remove the finalizer last, because the Service may be deleted as soon as the finalizer is gone.
-        LoadBalancerReconcileInput::Removed { service, .. } => Plan::of(vec![
-            deleting_event(service),
-            set_status(service, Value::Null),
-            event(service, Severity::Normal, "DeletedLoadBalancer", "Deleted load balancer"),
-            remove_finalizer(service),
-        ]),
+            Ok(status) => plan_ensured(service, status, *has_nodes, *is_update),
+            Err(error) => plan_ensure_failure(service, error, *is_update, *retry),
+        },
+        LoadBalancerReconcileInput::Removed { service, answer, retry } => match answer {
+            // A load balancer that another controller implements leaves nothing for the provider to delete.
+            Ok(()) | Err(CloudError::ImplementedElsewhere) => plan_removed(service),
+            Err(error) => {
+                let actions = vec![deleting_event(service), failure_event(service, "delete", error)];
+                Plan::of(actions).again_after(*retry)
+            }
+        },
     }
+}
+
+/// Reports that the provider has not created or updated a load balancer, and retries after `retry`.
+fn plan_ensure_failure(service: &Service, error: &CloudError, is_update: bool, retry: Duration) -> Plan {
+    let actions = match error {
+        CloudError::ImplementedElsewhere => return Plan::nothing(),
+        // The Service must not keep its addresses, even if only the nodes have changed.
+        CloudError::Revoked(_) => vec![clear_status(service), failure_event(service, "ensure", error)],
+        CloudError::Failed(_) | CloudError::RetryAfter(..) => {
+            if is_update {
+                let message = format!("Error updating load balancer with new hosts: {error}");
+                vec![event(service, Severity::Warning, "UpdateLoadBalancerFailed", &message)]
+            } else {
+                vec![failure_event(service, "ensure", error)]
+            }
+        }
+    };
+    Plan::of(actions).again_after(retry)
+}
+
+fn plan_removed(service: &Service) -> Plan {
+    // Remove the finalizer last, because the Service may be deleted as soon as the finalizer is gone.
+    Plan::of(vec![
+        deleting_event(service),
+        clear_status(service),
+        event(service, Severity::Normal, "DeletedLoadBalancer", "Deleted load balancer"),
+        remove_finalizer(service),
+    ])
 }

@@ -34,7 +34,18 @@ pub(crate) struct DeviceTaintEvictionController {
 
 /// The part of the device taint eviction controller that updates the status of DeviceTaintRules.
 #[derive(Debug)]
-pub(crate) struct TaintRuleStatusController(DeviceTaintEvictionController);
+pub(crate) struct TaintRuleStatusController {
+    /// Provides the informers and finds the affected pods. This copy is never run.
+    eviction: DeviceTaintEvictionController,
+}
+
+/// A DeviceTaintRule and its effect on pods.
+#[derive(Debug)]
+pub(crate) struct TaintRuleReconcileInput {
+    rule: Arc<DeviceTaintRule>,
+    /// The number of pods that the rule evicts, or would evict with the effect `NoExecute`.
+    affected_pods: usize,
+}
 
 fn slice_pool_key(slice: &ResourceSlice) -> String {
     format!("{}/{}", slice.spec.driver, slice.spec.pool.name)
@@ -125,13 +136,12 @@ impl Reconcile for DeviceTaintEvictionController {
 
 impl TaintRuleStatusController {
     pub(crate) fn new(informers: &Arc<Informers>) -> Self {
-        Self(DeviceTaintEvictionController::from_informers(informers))
+        Self { eviction: DeviceTaintEvictionController::from_informers(informers) }
     }
 }
 
 impl Reconcile for TaintRuleStatusController {
-    /// A DeviceTaintRule and the number of pods that it evicts, or would evict with the effect `NoExecute`.
-    type View = (Arc<DeviceTaintRule>, usize);
+    type View = TaintRuleReconcileInput;
 
     fn name(&self) -> &'static str {
         "device-taint-eviction-controller"
@@ -143,14 +153,14 @@ impl Reconcile for TaintRuleStatusController {
 
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<DeviceTaintRule>();
-        let rules = self.0.rules.clone();
+        let rules = self.eviction.rules.clone();
         wiring.watch_with_delay::<ResourceClaim>(move |_| {
             (STATUS_REFRESH_INTERVAL, rules.list().iter().map(|rule| Key::of(rule.as_ref())).collect())
         });
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<Self::View>> {
-        let Some(rule) = self.0.rules.get(key) else { return Ok(None) };
+        let Some(rule) = self.eviction.rules.get(key) else { return Ok(None) };
 
         // A rule with another effect reports what it would evict, so it is evaluated as `NoExecute`.
         let mut evicting = DeviceTaintRule::clone(&rule);
@@ -159,20 +169,20 @@ impl Reconcile for TaintRuleStatusController {
 
         // A pod with several affected claims counts once.
         let mut users = HashSet::new();
-        for claim in self.0.claims.list() {
+        for claim in self.eviction.claims.list() {
             if plan::eviction_time(&claim, &[], &evicting).is_some() {
-                users.extend(self.0.consuming_pods(&claim).iter().map(|pod| Key::of(pod.as_ref())));
+                users.extend(self.eviction.consuming_pods(&claim).iter().map(|pod| Key::of(pod.as_ref())));
             }
         }
-        Ok(Some((rule, users.len())))
+        Ok(Some(TaintRuleReconcileInput { rule, affected_pods: users.len() }))
     }
 
-    fn plan(&self, (rule, pods): &Self::View, now: Timestamp) -> Plan {
-        let plan = Plan::of(plan::rule_status_patch(rule, *pods, now).into_iter().collect());
-        if *pods > 0 && rule.spec.taint.effect == plan::NO_EXECUTE {
-            plan.again_after(STATUS_REFRESH_INTERVAL)
-        } else {
-            plan
-        }
+    fn plan(&self, view: &Self::View, now: Timestamp) -> Plan {
+        let patch = plan::rule_status_patch(&view.rule, view.affected_pods, now);
+        let plan = Plan::of(patch.into_iter().collect());
+
+        // Changes of pods do not enqueue the rule, so the count is polled while evictions are pending.
+        let is_evicting = view.affected_pods > 0 && view.rule.spec.taint.effect == plan::NO_EXECUTE;
+        if is_evicting { plan.again_after(STATUS_REFRESH_INTERVAL) } else { plan }
     }
 }

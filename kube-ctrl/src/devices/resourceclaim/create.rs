@@ -8,7 +8,7 @@ use crate::runner::{
     Action, EventToRecord, Patch, Plan, Severity, SuccessFailureEvents, Target, burst_size,
     controller_reference, reference,
 };
-use k8s_openapi::api::core::v1::PodResourceClaim;
+use k8s_openapi::api::core::v1::{PodResourceClaim, PodResourceClaimStatus};
 use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceClaimConsumerReference, ResourceClaimTemplate};
 use kube::api::ObjectMeta;
 use kube_ctrl_informer::Field;
@@ -25,26 +25,23 @@ pub(super) fn plan(view: &PodView) -> Plan {
     let pod = view.pod.as_ref();
     let mut actions = Vec::new();
     let mut found = BTreeMap::new();
-    let mut created = 0;
-    let mut is_burst_full = false;
+    let mut burst = Burst::Open { claims: 0 };
     for entry in references::pod_claim_entries(pod) {
         if is_settled(view, entry) {
             continue;
         }
         let Some(name) = &entry.resource_claim_template_name else { continue };
-        match (find_generated_claim(view, entry), view.templates.get(name)) {
-            (Some(claim), _) => {
-                found.insert(entry.name.as_str(), claim);
-            }
-            (None, Some(template)) => {
-                // Thousands of entries can name one large template. Those left out follow in the next reconcile.
-                created += 1;
-                is_burst_full = is_burst_full || burst_size(created, &**template) < created;
-                if !is_burst_full {
-                    actions.push(create_claim(pod, entry, template));
-                }
-            }
-            (None, None) => actions.push(missing_template_event(pod, entry, name)),
+
+        if let Some(claim) = find_generated_claim(view, entry) {
+            found.insert(entry.name.as_str(), claim);
+            continue;
+        }
+        let Some(template) = view.templates.get(name) else {
+            actions.push(missing_template_event(pod, entry, name));
+            continue;
+        };
+        if burst.try_add(template) {
+            actions.push(create_claim(pod, entry, template));
         }
     }
 
@@ -53,6 +50,25 @@ pub(super) fn plan(view: &PodView) -> Plan {
     }
     actions.extend(reserve(view));
     Plan::of(actions)
+}
+
+/// Limits the ResourceClaims that one reconcile creates, since thousands of entries can name one large template.
+/// Those left out follow in the next reconcile.
+#[derive(Clone, Copy)]
+enum Burst {
+    Open { claims: usize },
+    Full,
+}
+
+impl Burst {
+    /// Counts one more claim from `template`, and returns whether it fits. Once one does not, no later claim does.
+    fn try_add(&mut self, template: &ResourceClaimTemplate) -> bool {
+        let Self::Open { claims } = *self else { return false };
+        let wanted = claims + 1;
+        let fits = burst_size(wanted, template) >= wanted;
+        *self = if fits { Self::Open { claims: wanted } } else { Self::Full };
+        fits
+    }
 }
 
 /// Whether an entry of a pod's `spec.resourceClaims` already has its ResourceClaim, or needs none.
@@ -139,11 +155,14 @@ fn patch_claim_statuses(pod: &Pod, found: &BTreeMap<&str, &str>) -> Action {
     let mut statuses = Vec::new();
     for status in pod.status.iter().flat_map(|status| status.resource_claim_statuses.iter().flatten()) {
         if !found.contains_key(status.name.as_str()) {
-            statuses.push(json!(status));
+            statuses.push(status.clone());
         }
     }
-    for (name, claim) in found {
-        statuses.push(json!({"name": name, "resourceClaimName": claim}));
+    for (&name, &claim) in found {
+        statuses.push(PodResourceClaimStatus {
+            name: name.to_owned(),
+            resource_claim_name: Some(claim.to_owned()),
+        });
     }
 
     let body = json!({

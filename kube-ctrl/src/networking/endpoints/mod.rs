@@ -20,7 +20,8 @@ pub(crate) struct EndpointsController {
     services: Informer<Service>,
     pods: Informer<Pod>,
     endpoints: Informer<Endpoints>,
-    /// Whether the objects that existed at the start have been enqueued.
+    /// Whether a key has been reconciled. Workers start only once the caches have synced, so by then the objects
+    /// that existed at the start have been enqueued.
     has_started: Arc<AtomicBool>,
 }
 
@@ -58,21 +59,24 @@ impl Reconcile for EndpointsController {
         let services = self.services.clone();
         wiring.watch::<Pod>(move |change| backends::affected_services(&services, change));
 
-        // A Service may have been deleted while no controller was running. Endpoints that appear later are left
-        // alone, since a restore creates them before their Service.
         let has_started = self.has_started.clone();
-        wiring.watch::<Endpoints>(move |change| match (&change.old, &change.new) {
-            (Some(deleted), None) => vec![Key::of(deleted.as_ref())],
-            (_, Some(existing)) if plan::is_managed(existing) && !has_started.load(Ordering::Relaxed) => {
-                vec![Key::of(existing.as_ref())]
-            }
-            _ => Vec::new(),
+        wiring.watch::<Endpoints>(move |change| {
+            let Some(endpoints) = change.latest() else { return Vec::new() };
+
+            // Deleted Endpoints are created again if their Service still exists.
+            let is_deleted = change.new.is_none();
+            // A Service may have been deleted while no controller was running. Endpoints that appear later are left
+            // alone, since a restore creates them before their Service.
+            let may_be_orphaned = plan::is_managed(endpoints) && !has_started.load(Ordering::Relaxed);
+
+            if is_deleted || may_be_orphaned { vec![Key::of(endpoints.as_ref())] } else { Vec::new() }
         });
 
-        let endpoints = self.endpoints.clone();
+        // After the start, the watch above would not bring back an orphan's key that an overflow has dropped.
+        let informer = self.endpoints.clone();
         wiring.add_key_source(move || {
-            let managed = endpoints.list().into_iter().filter(|it| plan::is_managed(it));
-            Box::new(managed.map(|it| Key::of(it.as_ref())))
+            let managed = informer.list().into_iter().filter(|endpoints| plan::is_managed(endpoints));
+            Box::new(managed.map(|endpoints| Key::of(endpoints.as_ref())))
         });
     }
 

@@ -179,10 +179,8 @@ fn desired_per_zone(
 /// node lacks a zone or allocatable CPU.
 fn cpu_ratios(nodes: &[Arc<Node>]) -> Option<BTreeMap<String, f64>> {
     let mut zones: BTreeMap<String, f64> = BTreeMap::new();
-    for (zone, millicores) in nodes.iter().filter_map(|node| zone_and_cpu(node)) {
-        if zone.is_empty() || millicores == 0 {
-            return None;
-        }
+    for capacity in nodes.iter().filter_map(|node| zone_and_cpu(node)) {
+        let NodeCapacity { zone: Some(zone), millicores: Some(millicores) } = capacity else { return None };
         *zones.entry(zone).or_default() += millicores as f64;
     }
     if zones.len() < 2 {
@@ -193,16 +191,25 @@ fn cpu_ratios(nodes: &[Arc<Node>]) -> Option<BTreeMap<String, f64>> {
     Some(zones.into_iter().map(|(zone, millicores)| (zone, millicores / total)).collect())
 }
 
-/// Returns a node's zone and allocatable millicores, or `None` for an unready or control plane node.
-pub(super) fn zone_and_cpu(node: &Node) -> Option<(String, i64)> {
+/// A node's contribution to the CPU of its zone.
+#[derive(PartialEq, Eq)]
+pub(super) struct NodeCapacity {
+    zone: Option<String>,
+    /// The allocatable CPU, unless the node reports none.
+    millicores: Option<i64>,
+}
+
+/// Returns a node's zone and allocatable CPU, or `None` for an unready or control plane node.
+pub(super) fn zone_and_cpu(node: &Node) -> Option<NodeCapacity> {
     let labels = node.metadata.labels.as_ref();
     let label = |name: &str| labels.and_then(|labels| labels.get(name));
     if !is_ready(node) || CONTROL_PLANE_LABELS.iter().any(|name| label(name).is_some()) {
         return None;
     }
 
-    let zone = label(ZONE_LABEL).cloned().unwrap_or_default();
+    let zone = label(ZONE_LABEL).filter(|zone| !zone.is_empty()).cloned();
     let allocatable = node.status.as_ref().and_then(|status| status.allocatable.as_ref()?.get("cpu"));
     let cpu = allocatable.and_then(|cpu| cpu.0.parse::<Quantity>().ok());
-    Some((zone, cpu.map_or(0, Quantity::millis)))
+    let millicores = cpu.map(Quantity::millis).filter(|millicores| *millicores != 0);
+    Some(NodeCapacity { zone, millicores })
 }

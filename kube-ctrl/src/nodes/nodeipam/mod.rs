@@ -75,13 +75,17 @@ impl NodeIpamController {
     /// Returns the lowest free subnet of each pool. The cache changes before its handlers run, by a whole list at
     /// a time, so `usage` alone might offer a subnet that a cached node holds. The index changes with the cache.
     fn first_free(&self) -> Vec<Option<FreeSubnet>> {
-        let holders_of = |free: &FreeSubnet| self.nodes.by_index(BY_POD_CIDR, &free.cidr.to_string());
         loop {
             let free = self.current_usage().first_free();
-            let holders: Vec<_> = free.iter().flatten().flat_map(holders_of).collect();
+            let mut holders = Vec::new();
+            for subnet in free.iter().flatten() {
+                holders.extend(self.nodes.by_index(BY_POD_CIDR, &subnet.cidr.to_string()));
+            }
             if holders.is_empty() {
                 return free;
             }
+
+            // The next pass counts these nodes' CIDRs, and so moves on to other subnets.
             self.outdated.lock().extend(holders.iter().map(|node| Key::of(node.as_ref())));
         }
     }
@@ -101,6 +105,7 @@ impl NodeIpamController {
             let mut cidrs = self.cached_cidrs(&key);
             cidrs.extend(pod_cidrs(Some(&node.part("spec"))));
             usage.set(key.clone(), cidrs);
+            // The change handler does not see such a Node, so the next call must check whether it is still there.
             self.outdated.lock().insert(key);
         }
         usage
@@ -158,6 +163,7 @@ impl Reconcile for NodeIpamController {
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<NodeIpamReconcileInput>> {
+        // Even for a deleted node, this empties `outdated`, which would otherwise keep its key.
         let free = self.first_free();
         let Some(node) = self.nodes.get(key) else { return Ok(None) };
         if !pod_cidrs(node.spec.as_ref()).is_empty() || node.metadata.deletion_timestamp.is_some() {

@@ -28,8 +28,15 @@ use std::time::Duration;
 const NODE_LEASE_NAMESPACE: &str = "kube-node-lease";
 /// The age up to which a Node that the controller first sees is logged as having joined.
 const JOIN_SECONDS: i64 = 10;
+/// The first minor version of Kubernetes in which the controller's RBAC role allows it to get a Lease.
+const LEASE_GET_MINOR_VERSION: u32 = 37;
 
-type HeartbeatsByNode = HashMap<String, (Arc<Node>, health::ObservedHeartbeat)>;
+/// A node as it was last reconciled, with its last heartbeat.
+#[derive(Debug)]
+struct MonitoredNode {
+    node: Arc<Node>,
+    heartbeat: health::ObservedHeartbeat,
+}
 
 /// The `node-controller`, which updates node conditions, taints and pod readiness from node heartbeats.
 #[derive(Debug)]
@@ -43,7 +50,7 @@ pub(crate) struct NodeLifecycleController {
     period: Duration,
     /// Each node with its last heartbeat, timed on a [monotonic clock](Clock::steady) so that a wall clock jump does
     /// not look like missed heartbeats.
-    heartbeats: Arc<Mutex<HeartbeatsByNode>>,
+    heartbeats: Arc<Mutex<HashMap<String, MonitoredNode>>>,
     eviction_limiter: Mutex<EvictionLimiter>,
 }
 
@@ -105,10 +112,11 @@ impl NodeLifecycleController {
         // Heartbeats are stored on the steady clock, but a node's creation time and the plan use the wall clock.
         // `step` is the offset between the two.
         let step = self.clock.step();
-        let previous = heartbeats.get(name).map(|(_, previous)| previous.shifted(step));
+        let previous = heartbeats.get(name).map(|monitored| monitored.heartbeat.shifted(step));
         let now = self.clock.steady().saturating_add(step).unwrap_or(Timestamp::MAX);
         let heartbeat = health::observe_heartbeat(previous.as_ref(), node, renewed, now);
-        heartbeats.insert(name.to_owned(), (node.clone(), heartbeat.shifted(-step)));
+        let monitored = MonitoredNode { node: node.clone(), heartbeat: heartbeat.shifted(-step) };
+        heartbeats.insert(name.to_owned(), monitored);
 
         let registration = if previous.is_none() { Registration::Added } else { Registration::Unchanged };
         (heartbeat, registration)
@@ -121,7 +129,7 @@ impl NodeLifecycleController {
         self.leases.on_change(move |change| {
             let Some(key) = change.latest().map(|lease| Key::of(lease.as_ref())) else { return };
             if key.namespace == NODE_LEASE_NAMESPACE
-                && let Some((node, heartbeat)) = heartbeats.lock().get_mut(&key.name)
+                && let Some(MonitoredNode { node, heartbeat }) = heartbeats.lock().get_mut(&key.name)
             {
                 let renewed = change.new.as_ref().and_then(|lease| lease.spec.as_ref()?.renew_time.clone());
                 *heartbeat = health::observe_heartbeat(Some(heartbeat), node, renewed, clock.steady());
@@ -130,7 +138,7 @@ impl NodeLifecycleController {
     }
 
     fn forget_node(&self, name: &str) -> Option<NodeLifecycleReconcileInput> {
-        let (node, heartbeat) = self.heartbeats.lock().remove(name)?;
+        let MonitoredNode { node, heartbeat } = self.heartbeats.lock().remove(name)?;
         Some(NodeLifecycleReconcileInput {
             node,
             heartbeat,
@@ -141,12 +149,11 @@ impl NodeLifecycleController {
         })
     }
 
-    /// Reads a node's Lease from the API server, since the cache may lag when the control plane is busy. The
-    /// controller's RBAC role allows this from Kubernetes 1.37.
+    /// Reads a node's Lease from the API server, since the cache may lag when the control plane is busy.
     async fn refresh_lease(&self, name: &str) -> Result<()> {
-        if self.informers.is_at_least(37).await? {
-            self.leases
-                .absorb(Api::namespaced(self.informers.client(), NODE_LEASE_NAMESPACE).get(name).await?);
+        if self.informers.is_at_least(LEASE_GET_MINOR_VERSION).await? {
+            let leases: Api<Lease> = Api::namespaced(self.informers.client(), NODE_LEASE_NAMESPACE);
+            self.leases.absorb(leases.get(name).await?);
         }
         Ok(())
     }

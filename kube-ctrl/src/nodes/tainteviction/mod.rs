@@ -53,6 +53,8 @@ impl TaintEvictionController {
         Self { nodes: informers.get(), pods, clock: config.clock, scheduled: Arc::default() }
     }
 
+    /// Returns the eviction of a pod, or `None` if it may stay or is already gone. The toleration time keeps counting
+    /// from the start of the `previous` eviction, unless that was for an earlier pod of the same name.
     fn schedule(
         &self,
         key: &Key,
@@ -133,15 +135,15 @@ impl Reconcile for TaintEvictionController {
             None => self.scheduled.lock().remove(key),
         };
 
-        let is_pending =
-            |eviction: &Option<ScheduledEviction>| eviction.as_ref().is_some_and(|it| it.due > now);
-        let is_cancelled = is_pending(&previous) && !is_pending(&next);
+        // An eviction that was planned for later is cancelled both when the pod may stay and when it must go at once.
+        let was_pending = previous.as_ref().is_some_and(|previous| previous.due > now);
+        let is_pending = next.as_ref().is_some_and(|next| next.due > now);
+        let is_cancelled = was_pending && !is_pending;
         let due = next.as_ref().map(|next| self.clock.wall(next.due));
-        Ok(next.or(previous).map(|eviction| TaintEvictionReconcileInput {
-            pod: eviction.pod,
-            due,
-            is_cancelled,
-        }))
+
+        // Without a new eviction, the previous one still has the pod for the Event about its cancellation.
+        let Some(eviction) = next.or(previous) else { return Ok(None) };
+        Ok(Some(TaintEvictionReconcileInput { pod: eviction.pod, due, is_cancelled }))
     }
 
     fn plan(&self, view: &TaintEvictionReconcileInput, now: Timestamp) -> Plan {

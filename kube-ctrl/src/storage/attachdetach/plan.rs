@@ -42,32 +42,42 @@ fn hashed_name(handle: &str, driver: &str, node: &str) -> String {
     format!("csi-{}", hex::encode(digest(&SHA256, format!("{handle}{driver}{node}").as_bytes())))
 }
 
-/// Returns the unique name of an attachment's volume, if that can be told.
-///
-/// Once the PV is gone, the name is the one in the node's status that hashes to the attachment's. If there is none,
-/// the node does not have the volume, and the name is empty.
-fn attached_name(view: &AttachDetachReconcileInput, actual: &ActualAttachment) -> Option<String> {
+/// The unique name under which a node's status lists an attachment's volume.
+enum AttachedName {
+    Known(String),
+    /// The PV is gone, and the node's status has no volume of this attachment.
+    NotOnNode,
+    /// The name cannot be derived, so any entry of the node's status may be the attachment's.
+    Unknown,
+}
+
+/// Finds the unique name of an attachment's volume. Once the PV is gone, it is the name in the node's status that
+/// hashes to the attachment's.
+fn attached_name(view: &AttachDetachReconcileInput, actual: &ActualAttachment) -> AttachedName {
     if let Some(volume) = &actual.volume {
-        return unique_name(volume);
+        return unique_name(volume).map_or(AttachedName::Unknown, AttachedName::Known);
     }
 
+    // Only the attachment of a CSI PV is named by the hash.
     let spec = &actual.attachment.spec;
-    let name = actual.attachment.metadata.name.as_deref()?;
+    let name = actual.attachment.metadata.name.as_deref().unwrap_or_default();
     if spec.source.persistent_volume_name.is_none() || !name.starts_with("csi-") {
-        return None;
+        return AttachedName::Unknown;
     }
+    let Some(status) = view.node.as_ref().and_then(|node| node.status.as_ref()) else {
+        return AttachedName::Unknown;
+    };
 
-    let status = view.node.as_ref()?.status.as_ref()?;
     let attached = status.volumes_attached.iter().flatten().map(|volume| &volume.name);
     let prefix = format!("kubernetes.io/csi/{}^", spec.attacher);
     for unique in attached.chain(status.volumes_in_use.iter().flatten()) {
         if let Some(handle) = unique.strip_prefix(&prefix)
             && hashed_name(handle, &spec.attacher, &view.name) == name
         {
-            return Some(unique.clone());
+            return AttachedName::Known(unique.clone());
         }
     }
-    Some(String::new())
+    AttachedName::NotOnNode
 }
 
 /// Returns the unique volume name used in `volumesAttached` and `volumesInUse` of a node's status.
@@ -163,9 +173,13 @@ fn detach_time(
     let since = actual.detach_requested_at?;
 
     if let Some(node) = view.node.as_deref() {
-        let name = attached_name(view, actual)?;
         let mut in_use = node.status.iter().flat_map(|status| status.volumes_in_use.iter().flatten());
-        if !in_use.any(|used| *used == name) {
+        let is_mounted = match attached_name(view, actual) {
+            AttachedName::Known(name) => in_use.any(|used| *used == name),
+            AttachedName::NotOnNode => false,
+            AttachedName::Unknown => return None,
+        };
+        if !is_mounted {
             return Some(DetachTime { at: now, force_reason: None });
         }
         if nodes::taints(node).iter().any(|taint| taint.key == OUT_OF_SERVICE_TAINT) {
@@ -215,7 +229,7 @@ pub(super) fn plan(view: &AttachDetachReconcileInput, now: Timestamp) -> Plan {
 
         plan = plan.again_at(due, now);
         if is_attached(&actual.attachment)
-            && let Some(name) = attached_name(view, actual)
+            && let AttachedName::Known(name) = attached_name(view, actual)
         {
             attached.push(name);
         }
@@ -242,13 +256,20 @@ pub(super) fn plan(view: &AttachDetachReconcileInput, now: Timestamp) -> Plan {
 /// volume name is unknown. If there is such an attachment, every entry that matches no other attachment is
 /// kept.
 fn unmatched_status_entries(view: &AttachDetachReconcileInput, reported: &[&AttachedVolume]) -> Vec<String> {
-    let names = view.actual.iter().map(|actual| attached_name(view, actual));
-    let names: Vec<Option<String>> = names.collect();
-    if !names.contains(&None) {
+    let mut known = Vec::new();
+    let mut has_unknown = false;
+    for actual in &view.actual {
+        match attached_name(view, actual) {
+            AttachedName::Known(name) => known.push(name),
+            AttachedName::NotOnNode => {}
+            AttachedName::Unknown => has_unknown = true,
+        }
+    }
+    if !has_unknown {
         return Vec::new();
     }
-    let reported = reported.iter().map(|volume| &volume.name);
-    reported.filter(|reported| !names.iter().flatten().any(|name| name == *reported)).cloned().collect()
+
+    reported.iter().filter(|volume| !known.contains(&volume.name)).map(|volume| volume.name.clone()).collect()
 }
 
 /// Patches `volumesAttached` in the node's status, and records an Event on each pod whose volume is newly attached.
@@ -266,9 +287,8 @@ fn update_node_status(view: &AttachDetachReconcileInput, mut attached: Vec<Strin
     let mut list = Vec::new();
     for name in &attached {
         let previous = reported.iter().find(|volume| volume.name == *name);
-        list.push(
-            json!({"name": name, "devicePath": previous.map_or("", |volume| volume.device_path.as_str())}),
-        );
+        let device_path = previous.map_or_default(|volume| volume.device_path.clone());
+        list.push(AttachedVolume { name: name.clone(), device_path });
     }
     let mut body = json!({"metadata": {"uid": node.metadata.uid}, "status": {"volumesAttached": list}});
     if reported.iter().any(|volume| !attached.contains(&volume.name)) {

@@ -1,7 +1,8 @@
 //! Determines which Node or Service owns a DNS name or IP address.
 
+use super::reason::ManualApprovalReason;
 use crate::objects::services::is_on_nodes;
-use crate::runner::{Cached, Informer};
+use crate::runner::{Cached, Informer, Key};
 use k8s_openapi::api::core::v1::{LoadBalancerIngress, Node, Service};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -93,11 +94,12 @@ impl AddressOwners<'_> {
     /// Returns why a DNS name is not allowed in a node's serving certificate: it is neither the node's name
     /// nor an extension of that name listed in the node's addresses, or it belongs to another Node or a
     /// Service.
-    pub(super) fn dns_name_error(&self, requested: &str, node: &Node) -> Option<String> {
+    pub(super) fn dns_name_error(&self, requested: &str, node: &Node) -> Option<ManualApprovalReason> {
         let is_own = requested == node_name(node);
         let extends_own = requested.strip_prefix(node_name(node)).is_some_and(|rest| rest.starts_with('.'));
-        if is_service_name(requested) || !(is_own || (extends_own && reports_name(node, requested))) {
-            return Some(format!("{requested} is not the node's own name"));
+        let names_node = is_own || (extends_own && reports_name(node, requested));
+        if !names_node || is_service_name(requested) {
+            return Some(ManualApprovalReason::NotOwnName { requested: requested.to_owned() });
         }
 
         // A node's own name is unique, but an extension of it may be another node's name or address.
@@ -105,7 +107,10 @@ impl AddressOwners<'_> {
             let named = self.nodes.iter().find(|other| node_name(other) == requested);
             let owner = named.or_else(|| self.find_older_node(node, |other| reports_name(other, requested)));
             if let Some(owner) = owner {
-                return Some(format!("{requested} is the name of {}", node_name(owner)));
+                return Some(ManualApprovalReason::NameOfOtherNode {
+                    requested: requested.to_owned(),
+                    owner: node_name(owner).to_owned(),
+                });
             }
         }
 
@@ -114,14 +119,15 @@ impl AddressOwners<'_> {
 
     /// Returns why an IP is not allowed in a node's serving certificate: it is loopback, unspecified or
     /// multicast, is not among the node's addresses, or belongs to another Node or a Service.
-    pub(super) fn ip_error(&self, requested: IpAddr, node: &Node) -> Option<String> {
+    pub(super) fn ip_error(&self, requested: IpAddr, node: &Node) -> Option<ManualApprovalReason> {
         let is_special = requested.is_loopback() || requested.is_unspecified() || requested.is_multicast();
         if is_special || !reports_ip(node, requested) {
-            return Some(format!("{requested} is not the node's address"));
+            return Some(ManualApprovalReason::NotOwnAddress { requested });
         }
 
         if let Some(owner) = self.find_older_node(node, |other| reports_ip(other, requested)) {
-            return Some(format!("{requested} is the address of {}", node_name(owner)));
+            let owner = node_name(owner).to_owned();
+            return Some(ManualApprovalReason::AddressOfOtherNode { requested, owner });
         }
 
         self.load_balancer_conflict(&requested.to_string(), |ingress| {
@@ -135,16 +141,16 @@ impl AddressOwners<'_> {
         self.nodes.iter().find(|other| predicate(other) && is_older(other, node))
     }
 
-    /// Returns a conflict message if the address is that of a Service's load balancer, which no node may
-    /// impersonate.
+    /// Returns the conflict if the address is that of a Service's load balancer, which no node may impersonate.
     fn load_balancer_conflict(
         &self,
         requested: &str,
         is_match: impl Fn(&LoadBalancerIngress) -> bool,
-    ) -> Option<String> {
+    ) -> Option<ManualApprovalReason> {
         let service = self.services.iter().find(|service| load_balancer_ingress(service).any(&is_match))?;
-        let namespace = service.metadata.namespace.as_deref().unwrap_or_default();
-        let name = service.metadata.name.as_deref().unwrap_or_default();
-        Some(format!("{requested} is the load balancer address of Service {namespace}/{name}"))
+        Some(ManualApprovalReason::LoadBalancerAddress {
+            requested: requested.to_owned(),
+            service: Key::of(service.as_ref()),
+        })
     }
 }

@@ -57,7 +57,7 @@ fn check(
         &ManualApprovalSans::default(),
     );
     let is_expected = match (&found, expected) {
-        (Some(found), Some(expected)) => found.contains(expected),
+        (Some(found), Some(expected)) => found.to_string().contains(expected),
         (found, expected) => found.is_none() && expected.is_none(),
     };
     assert!(is_expected, "{common_name} {names:?}: {found:?}, not {expected:?}");
@@ -175,7 +175,7 @@ fn security_serving_csr_cannot_impersonate_api_server() {
         &BTreeSet::new(),
         &ManualApprovalSans::default(),
     );
-    assert!(found.is_some_and(|why| why.contains("own name")));
+    assert!(found.is_some_and(|why| why.to_string().contains("own name")));
 }
 
 #[test]
