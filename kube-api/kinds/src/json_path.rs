@@ -285,19 +285,27 @@ fn children(value: &Value) -> impl Iterator<Item = &Value> {
     items.chain(value.as_object().into_iter().flat_map(|map| map.values()))
 }
 
-/// One evaluation of a path. Its methods return `None` if a step does not fit a value, or no visits remain.
+/// The reason why a search has no result.
+enum SearchError {
+    /// A step or a comparison does not fit its value, such as an index beyond the end.
+    Mismatch,
+    /// The search has reached [`MAX_VISITS`].
+    TooManyVisits,
+}
+
+/// One evaluation of a path.
 struct Search {
     remaining_visits: usize,
 }
 
 impl Search {
     /// Counts `count` values against [`MAX_VISITS`].
-    fn visit(&mut self, count: usize) -> Option<()> {
+    fn visit(&mut self, count: usize) -> Result<(), SearchError> {
         self.remaining_visits = self.remaining_visits.saturating_sub(count);
-        if self.remaining_visits > 0 { Some(()) } else { None }
+        if self.remaining_visits > 0 { Ok(()) } else { Err(SearchError::TooManyVisits) }
     }
 
-    fn path<'v>(&mut self, path: &JsonPath, value: &'v Value) -> Option<Vec<&'v Value>> {
+    fn path<'v>(&mut self, path: &JsonPath, value: &'v Value) -> Result<Vec<&'v Value>, SearchError> {
         let mut values = vec![value];
         let mut steps = path.0.iter().peekable();
         while let Some(step) = steps.next() {
@@ -315,15 +323,20 @@ impl Search {
             found.truncate(MAX_VALUES);
             values = found;
         }
-        Some(values)
+        Ok(values)
     }
 
-    fn step<'v>(&mut self, step: &Step, values: &[&'v Value], found: &mut Vec<&'v Value>) -> Option<()> {
+    fn step<'v>(
+        &mut self,
+        step: &Step,
+        values: &[&'v Value],
+        found: &mut Vec<&'v Value>,
+    ) -> Result<(), SearchError> {
         if let Step::Union(choices) = step {
             for choice in choices {
                 self.step(choice, values, found)?;
             }
-            return Some(());
+            return Ok(());
         }
 
         for value in values {
@@ -337,31 +350,31 @@ impl Search {
                 }
                 Step::Slice { .. } if value.is_null() => {}
                 Step::Slice { start, end, step } => {
-                    let items = slice(value.as_array()?, *start, *end)?;
+                    let items = value.as_array().ok_or(SearchError::Mismatch)?;
+                    let items = slice(items, *start, *end).ok_or(SearchError::Mismatch)?;
                     // As upstream, an empty slice hides the items of the later arrays too.
                     if items.is_empty() {
                         break;
                     }
-                    if *step <= 0 {
-                        return None;
-                    }
-                    let step = usize::try_from(*step).ok()?;
+                    let Ok(step @ 1..) = usize::try_from(*step) else { return Err(SearchError::Mismatch) };
                     found.extend(items.iter().step_by(step).take(room));
                 }
                 Step::Filter(left, comparison) => {
-                    for item in value.as_array()? {
+                    for item in value.as_array().ok_or(SearchError::Mismatch)? {
                         if self.matches(item, left, comparison.as_ref())? {
                             found.push(item);
                         }
                     }
                 }
-                _ => found.extend(children(value).take(room)),
+                Step::Wildcard => found.extend(children(value).take(room)),
+                // `path` and the start of this function handle these for all values at once.
+                Step::Descend | Step::Union(_) => {}
             }
 
             self.visit(1 + found.len() - before)?;
             found.truncate(MAX_VALUES);
         }
-        Some(())
+        Ok(())
     }
 
     /// Collects every non-empty array and object from `value` down, or the matches of the step `then` in each.
@@ -370,10 +383,10 @@ impl Search {
         value: &'v Value,
         then: Option<&Step>,
         found: &mut Vec<&'v Value>,
-    ) -> Option<()> {
+    ) -> Result<(), SearchError> {
         self.visit(1)?;
         if found.len() >= MAX_VALUES || children(value).next().is_none() {
-            return Some(());
+            return Ok(());
         }
 
         match then {
@@ -383,32 +396,38 @@ impl Search {
         for child in children(value) {
             self.descend(child, then, found)?;
         }
-        Some(())
+        Ok(())
     }
 
     /// Whether an array item passes a filter.
-    fn matches(&mut self, item: &Value, left: &Operand, comparison: Option<&Comparison>) -> Option<bool> {
+    fn matches(
+        &mut self,
+        item: &Value,
+        left: &Operand,
+        comparison: Option<&Comparison>,
+    ) -> Result<bool, SearchError> {
         self.visit(1)?;
         let left = self.operand(left, item);
         let Some(Comparison { operator, right }) = comparison else {
-            if self.remaining_visits == 0 {
-                return None;
-            }
-            // As upstream, a path that does not fit the item counts as present.
-            return Some(left.is_none_or(|found| !found.is_empty()));
+            return match left {
+                Ok(found) => Ok(!found.is_empty()),
+                // As upstream, a path that does not fit the item counts as present.
+                Err(SearchError::Mismatch) => Ok(true),
+                Err(SearchError::TooManyVisits) => Err(SearchError::TooManyVisits),
+            };
         };
 
         match (left?.as_slice(), self.operand(right, item)?.as_slice()) {
-            ([], _) | ([_], []) => Some(false),
-            ([left], [right]) => compare(left, *operator, right),
-            _ => None,
+            ([], _) | ([_], []) => Ok(false),
+            ([left], [right]) => compare(left, *operator, right).ok_or(SearchError::Mismatch),
+            _ => Err(SearchError::Mismatch),
         }
     }
 
-    fn operand<'v>(&mut self, operand: &'v Operand, item: &'v Value) -> Option<Vec<&'v Value>> {
+    fn operand<'v>(&mut self, operand: &'v Operand, item: &'v Value) -> Result<Vec<&'v Value>, SearchError> {
         match operand {
             Operand::Path(path) => self.path(path, item),
-            Operand::Constant(value) => Some(vec![value]),
+            Operand::Constant(value) => Ok(vec![value]),
         }
     }
 }

@@ -105,13 +105,9 @@ impl<'q> QueryParams<'q> {
 
 /// Returns an `Invalid` error for options of the given kind, unless `errors` is empty.
 pub(super) fn ensure_valid_options(kind: &str, errors: Vec<FieldError>) -> Result<()> {
-    if errors.is_empty() {
-        return Ok(());
-    }
-    Err(Error::Invalid {
-        kind: kind.to_owned(),
-        group: "meta.k8s.io".to_owned(),
-        name: String::new(),
-        errors,
-    })
+    if errors.is_empty() { Ok(()) } else { Err(invalid_options(kind, errors)) }
+}
+
+pub(super) fn invalid_options(kind: &str, errors: Vec<FieldError>) -> Error {
+    Error::Invalid { kind: kind.to_owned(), group: "meta.k8s.io".to_owned(), name: String::new(), errors }
 }

@@ -6,7 +6,7 @@ use kube_api_schema::object::list;
 use kube_api_schema::schema::FieldValidation;
 use serde_json::{Map, Value};
 
-use super::query::{QueryParams, ensure_valid_options};
+use super::query::{QueryParams, ensure_valid_options, invalid_options};
 
 /// The part of a write's options that concerns admission webhooks and policies. Parsing leaves it at its default.
 #[derive(Debug, Clone, Default)]
@@ -45,16 +45,16 @@ impl WriteOptions {
         let dry_run = parse_dry_run(query.all("dryRun"), &mut errors);
 
         let directive = query.text("fieldValidation");
-        let validation = FieldValidation::from_parameter(directive);
-        if validation.is_none() {
+        let Some(validation) = FieldValidation::from_parameter(directive) else {
             let supported = ["", "Ignore", "Strict", "Warn"];
             errors.push(FieldError::not_supported("fieldValidation", directive, &supported));
-        }
+            return Err(invalid_options(kind, errors));
+        };
         ensure_valid_options(kind, errors)?;
 
         Ok(Self {
             dry_run,
-            validation: validation.unwrap_or(FieldValidation::Strict),
+            validation,
             manager: query.text("fieldManager").to_owned(),
             force: query.flag("force"),
             admission: AdmissionOptions::default(),

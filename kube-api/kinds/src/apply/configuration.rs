@@ -26,11 +26,13 @@ pub struct ApplyOutcome {
 }
 
 /// The reason why a server-side apply fails.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
-    /// The configuration does not match the schema of its kind.
+    /// The configuration does not match the schema of its kind, with the type check's message for the client.
+    #[error("the configuration does not match the schema: {0}")]
     SchemaMismatch(String),
     /// The configuration would change fields that other managers own.
+    #[error("the configuration conflicts with other field managers")]
     Conflicts(Vec<FieldConflict>),
 }
 

@@ -222,25 +222,32 @@ impl FieldSet {
 
 /// Whether [`FieldSet::collapse_atomic`] may change this `fieldsV1` text. It scans without building the set.
 pub(super) fn may_collapse(text: &str, shape: MergeStrategy<'_>) -> bool {
-    scan_collapsed(&mut JsonScanner::new(text.as_bytes()), shape, PARSER_LIMIT).is_none()
+    // Text that the scanner rejects, for its whitespace perhaps, has to be parsed to find out.
+    has_part_of_atomic(&mut JsonScanner::new(text.as_bytes()), shape, PARSER_LIMIT).unwrap_or(true)
 }
 
-/// Consumes a field set; `None` if it names a part of an atomic value, or cannot be scanned.
-fn scan_collapsed(scanner: &mut JsonScanner<'_>, shape: MergeStrategy<'_>, depth: usize) -> Option<()> {
+/// Scans a field set up to its first field inside an atomic value, and returns whether there is one. Returns
+/// `None` if the text cannot be scanned.
+fn has_part_of_atomic(scanner: &mut JsonScanner<'_>, shape: MergeStrategy<'_>, depth: usize) -> Option<bool> {
     let depth = depth.checked_sub(1)?;
     let mut has_more = scanner.open(*b"{}")?;
     if has_more && matches!(shape, MergeStrategy::Atomic) {
-        return None;
+        return Some(true);
     }
 
     while has_more {
         let key = scanner.key()?;
-        if scanner.literal(b"{}").is_none() {
-            scan_collapsed(scanner, shape.child(std::str::from_utf8(&key).ok()?), depth)?;
+        // A leaf has no parts, so its schema need not be looked up.
+        let is_leaf = scanner.literal(b"{}").is_some();
+        if !is_leaf {
+            let element = std::str::from_utf8(&key).ok()?;
+            if has_part_of_atomic(scanner, shape.child(element), depth)? {
+                return Some(true);
+            }
         }
         has_more = scanner.next(b'}')?;
     }
-    Some(())
+    Some(false)
 }
 
 #[cfg(test)]

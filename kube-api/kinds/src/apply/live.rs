@@ -47,10 +47,15 @@ impl LiveObject {
 
 /// Inserts `managedFields`, given as JSON text, into an object.
 pub fn with_managed_fields(mut object: Value, managed_fields: &str) -> Value {
-    if !managed_fields.is_empty()
-        && let Ok(managed_fields) = nesting::parse(managed_fields.as_bytes())
-    {
-        object::set_meta(&mut object, "managedFields", managed_fields);
+    if managed_fields.is_empty() {
+        return object;
+    }
+
+    match nesting::parse(managed_fields.as_bytes()) {
+        Ok(managed_fields) => {
+            object::set_meta(&mut object, "managedFields", managed_fields);
+        }
+        Err(error) => debug!(%error, "an object's managedFields cannot be parsed and are left out"),
     }
     object
 }

@@ -83,28 +83,42 @@ fn merge_lists(live: &mut Vec<Value>, config: &[Value], shape: MergeStrategy<'_>
             items.next_if(|item| item.is_applied_as(element));
         }
 
-        let mut merged = existing.remove(element).flatten().unwrap_or_default();
+        let mut merged = match existing.remove(element) {
+            Some(LiveMatch::Unique(value)) => value,
+            Some(LiveMatch::Duplicates) | None => Value::Null,
+        };
         merge(&mut merged, item, shape.items());
         live.push(merged);
     }
     live.extend(items.filter_map(LiveListItem::into_value));
 }
 
+/// The live items that have the key of an applied item.
+enum LiveMatch {
+    /// The only one, into which the applied item is merged.
+    Unique(Value),
+    /// Several, which cannot be told apart, so the applied item replaces them all.
+    Duplicates,
+}
+
 /// Empties the live list. Returns its positions, and the items that are also in the configuration by path
-/// element. Live items with a duplicate key map to `None`, so that the applied item replaces them.
+/// element.
 fn partition_live_items<'c>(
     live: &mut Vec<Value>,
     applied: impl Iterator<Item = &'c str>,
     shape: MergeStrategy<'_>,
-) -> (Vec<LiveListItem>, HashMap<String, Option<Value>>) {
+) -> (Vec<LiveListItem>, HashMap<String, LiveMatch>) {
     let applied: HashSet<&str> = applied.collect();
-    let mut existing: HashMap<String, Option<Value>> = HashMap::new();
+    let mut existing: HashMap<String, LiveMatch> = HashMap::new();
     let mut items = Vec::with_capacity(live.len());
 
     for value in live.drain(..) {
         match shape.path_element(&value) {
             Some(element) if applied.contains(element.as_str()) => {
-                existing.entry(element.clone()).and_modify(|first| *first = None).or_insert(Some(value));
+                existing
+                    .entry(element.clone())
+                    .and_modify(|found| *found = LiveMatch::Duplicates)
+                    .or_insert(LiveMatch::Unique(value));
                 items.push(LiveListItem::Applied(element));
             }
             _ => items.push(LiveListItem::Kept(value)),

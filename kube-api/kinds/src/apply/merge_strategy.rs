@@ -26,8 +26,10 @@ pub(super) enum MergeStrategy<'s> {
 
 impl<'s> MergeStrategy<'s> {
     pub(super) fn from_schema(schema: &'s Schema) -> Self {
+        if schema.atomic {
+            return Self::Atomic;
+        }
         match &schema.ty {
-            _ if schema.atomic => Self::Atomic,
             Type::Object | Type::Any => Self::Deduced,
             Type::Map(values) => Self::Map(values),
             Type::List(items) => Self::from_list_schema(schema, items),
@@ -38,7 +40,9 @@ impl<'s> MergeStrategy<'s> {
 
     fn from_definition(definition: &'s Definition) -> Self {
         match &definition.scalar {
-            Some(Type::Object | Type::Any) if definition.short_name() != "RawExtension" => Self::Deduced,
+            // A `RawExtension` is applied as a whole, unlike the other types that hold arbitrary JSON.
+            Some(Type::Object | Type::Any) if definition.short_name() == "RawExtension" => Self::Atomic,
+            Some(Type::Object | Type::Any) => Self::Deduced,
             Some(_) => Self::Atomic,
             None if definition.atomic => Self::Atomic,
             None => Self::Struct(definition),

@@ -25,6 +25,7 @@ const UNTRACKED_METADATA_FIELDS: [&str; 8] = [
     "uid",
 ];
 
+const EPHEMERAL_CONTAINER_FIELDS: &[&str] = &["spec.ephemeralContainers"];
 const RESIZABLE_FIELDS: &[&str] = &[
     "spec.resources",
     "spec.containers.*.resources",
@@ -38,9 +39,10 @@ const RESIZABLE_FIELDS: &[&str] = &[
 #[derive(Debug, Clone)]
 pub struct ManagedFieldsScope {
     definition: SchemaRef,
+    /// The dotted paths of the fields whose changes the write discards.
     reset_fields: &'static [&'static str],
-    /// The only fields that the write can change; empty if there is no such limit.
-    writable_fields: &'static [&'static str],
+    /// The only fields that the write can change, if there is such a limit.
+    writable_fields: Option<&'static [&'static str]>,
 }
 
 impl ManagedFieldsScope {
@@ -51,17 +53,17 @@ impl ManagedFieldsScope {
             _ if kind.subresource("status").is_some() => &["status"],
             _ => &[],
         };
-        let writable_fields: &[&str] = match part {
-            ResourceOrSubresource::EphemeralContainers => &["spec.ephemeralContainers"],
-            ResourceOrSubresource::Resize => RESIZABLE_FIELDS,
-            _ => &[],
+        let writable_fields = match part {
+            ResourceOrSubresource::EphemeralContainers => Some(EPHEMERAL_CONTAINER_FIELDS),
+            ResourceOrSubresource::Resize => Some(RESIZABLE_FIELDS),
+            _ => None,
         };
         Self { definition: apply_schema(kind), reset_fields, writable_fields }
     }
 
     /// Returns the scope of a write that resets no fields.
     pub fn unrestricted(definition: SchemaRef) -> Self {
-        Self { definition, reset_fields: &[], writable_fields: &[] }
+        Self { definition, reset_fields: &[], writable_fields: None }
     }
 
     pub(super) fn for_version(&self, kind: &Kind) -> Self {
@@ -70,15 +72,14 @@ impl ManagedFieldsScope {
 
     /// Drops the nested fields that the write cannot change.
     fn restrict(&self, mut fields: FieldSet) -> FieldSet {
+        // A top-level field that is reset never enters the set, because `tracks` skips it.
         for path in self.reset_fields.iter().filter(|path| path.contains('.')) {
             fields.subtract(&fields.under(path));
         }
-        if self.writable_fields.is_empty() {
-            return fields;
-        }
+        let Some(writable_fields) = self.writable_fields else { return fields };
 
         let mut writable = FieldSet::default();
-        for path in self.writable_fields {
+        for path in writable_fields {
             writable.union_with(fields.under(path));
         }
         writable

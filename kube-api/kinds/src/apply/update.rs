@@ -68,8 +68,10 @@ pub fn managed_fields_after_update(
     managers.follow_schema_changes(versions);
     let change = ObjectChange { old, new, version: &manager.api_version, changes, versions };
     if change.changes.added_or_modified.is_empty() {
+        // The writer gains nothing, so it loses removed fields like any other manager and keeps its timestamp.
         managers.release_changed(&change, None);
     } else {
+        // The writer's entry is rebuilt instead, with the time of this write.
         managers.release_changed(&change, Some(manager));
         managers.update_owned(manager, change.changes);
     }

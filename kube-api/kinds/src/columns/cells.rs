@@ -10,7 +10,7 @@ use super::spec::{
     AGE, CREATED, ColumnSpec, EMPTY, MissingCellValue, NAME, NONE, UNKNOWN, UNSET, boolean, count,
     identifier, integer, string, typed, wide,
 };
-use super::{cell_format, human_duration, pod};
+use super::{cell_format, extensions, human_duration, pod};
 
 const CONTAINERS: ColumnSpec =
     wide("Containers", Computed(|o, _| cell_format::container_field(o, "/spec/template", "name")));
@@ -20,17 +20,28 @@ const SELECTOR: ColumnSpec = wide("Selector", Computed(|o, _| cell_format::selec
 
 /// Returns the columns of a built-in kind, or `None` if it has only name and age.
 pub(super) fn columns_for(group: &str, kind: &str) -> Option<Vec<ColumnSpec>> {
-    let found = match group {
-        "" => core(kind),
+    match group {
+        "" => core(kind).or_else(|| extensions::columns_for(kind)),
         "apps" => apps(kind),
         "batch" => batch(kind),
-        _ => other_group_columns(kind),
-    };
-    if found.is_empty() { None } else { Some(found) }
+        // No two of the remaining groups have a kind of the same name, so the name alone selects the columns.
+        _ => OTHER_GROUPS.iter().find_map(|columns_for| columns_for(kind)),
+    }
 }
 
-fn core(kind: &str) -> Vec<ColumnSpec> {
-    match kind {
+/// Looks up the columns of a kind by its name.
+type ColumnTable = fn(&str) -> Option<Vec<ColumnSpec>>;
+
+const OTHER_GROUPS: [ColumnTable; 5] = [
+    other_group_columns,
+    networking_and_policy_columns,
+    rbac_and_storage_columns,
+    extensions::columns_for,
+    extensions::flow_control_columns,
+];
+
+fn core(kind: &str) -> Option<Vec<ColumnSpec>> {
+    Some(match kind {
         "Pod" => pod::pod_columns(),
         "Node" => node(),
         "Service" => service(),
@@ -55,8 +66,8 @@ fn core(kind: &str) -> Vec<ColumnSpec> {
             string("Limit", Computed(|o, _| cell_format::quota_limits(o))),
             AGE,
         ],
-        _ => super::extensions::columns_for(kind),
-    }
+        _ => return None,
+    })
 }
 
 fn node() -> Vec<ColumnSpec> {
@@ -155,10 +166,10 @@ fn replica_columns() -> Vec<ColumnSpec> {
     ]
 }
 
-fn apps(kind: &str) -> Vec<ColumnSpec> {
+fn apps(kind: &str) -> Option<Vec<ColumnSpec>> {
     let ready =
         string("Ready", Computed(|o, _| cell_format::ratio(o, "/status/readyReplicas", "/spec/replicas")));
-    match kind {
+    Some(match kind {
         "Deployment" => vec![
             NAME,
             ready,
@@ -193,12 +204,12 @@ fn apps(kind: &str) -> Vec<ColumnSpec> {
             string("Revision", Field("/revision", MissingCellValue::Zero)),
             AGE,
         ],
-        _ => Vec::new(),
-    }
+        _ => return None,
+    })
 }
 
-fn batch(kind: &str) -> Vec<ColumnSpec> {
-    match kind {
+fn batch(kind: &str) -> Option<Vec<ColumnSpec>> {
+    Some(match kind {
         "Job" => vec![
             NAME,
             string("Status", Computed(|o, _| cell_format::job_status(o))),
@@ -227,12 +238,12 @@ fn batch(kind: &str) -> Vec<ColumnSpec> {
             ),
             wide("Selector", Computed(|o, _| cell_format::selector(o.at("/spec/jobTemplate/spec/selector")))),
         ],
-        _ => Vec::new(),
-    }
+        _ => return None,
+    })
 }
 
-fn other_group_columns(kind: &str) -> Vec<ColumnSpec> {
-    match kind {
+fn other_group_columns(kind: &str) -> Option<Vec<ColumnSpec>> {
+    Some(match kind {
         "Event" => event(),
         "EndpointSlice" => vec![
             NAME,
@@ -254,12 +265,12 @@ fn other_group_columns(kind: &str) -> Vec<ColumnSpec> {
             string("Replicas", Field("/status/currentReplicas", MissingCellValue::Zero)),
             AGE,
         ],
-        _ => networking_and_policy_columns(kind),
-    }
+        _ => return None,
+    })
 }
 
-fn networking_and_policy_columns(kind: &str) -> Vec<ColumnSpec> {
-    match kind {
+fn networking_and_policy_columns(kind: &str) -> Option<Vec<ColumnSpec>> {
+    Some(match kind {
         "NetworkPolicy" => {
             vec![
                 NAME,
@@ -305,12 +316,12 @@ fn networking_and_policy_columns(kind: &str) -> Vec<ColumnSpec> {
             integer("Allowed Disruptions", "/status/disruptionsAllowed"),
             AGE,
         ],
-        _ => rbac_and_storage_columns(kind),
-    }
+        _ => return None,
+    })
 }
 
-fn rbac_and_storage_columns(kind: &str) -> Vec<ColumnSpec> {
-    match kind {
+fn rbac_and_storage_columns(kind: &str) -> Option<Vec<ColumnSpec>> {
+    Some(match kind {
         "RoleBinding" | "ClusterRoleBinding" => vec![
             NAME,
             string("Role", Computed(|o, _| cell_format::reference(o, "/roleRef"))),
@@ -362,8 +373,8 @@ fn rbac_and_storage_columns(kind: &str) -> Vec<ColumnSpec> {
             AGE,
             string("PreemptionPolicy", Field("/preemptionPolicy", EMPTY)),
         ],
-        _ => super::extensions::columns_for(kind),
-    }
+        _ => return None,
+    })
 }
 
 fn requested_duration(object: &Value, _now: Timestamp) -> Value {

@@ -8,9 +8,9 @@ use super::cell_format::{condition, joined};
 use super::spec::CellSource::{Computed, Field};
 use super::spec::{AGE, ColumnSpec, EMPTY, MissingCellValue, NAME, NONE, count, string};
 
-/// Returns the columns of a kind, or an empty list if it has only name and age.
-pub(super) fn columns_for(kind: &str) -> Vec<ColumnSpec> {
-    match kind {
+/// Returns the columns of a kind, or `None` if it is not in this table.
+pub(super) fn columns_for(kind: &str) -> Option<Vec<ColumnSpec>> {
+    Some(match kind {
         "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration" => {
             vec![NAME, count("Webhooks", "/webhooks"), AGE]
         }
@@ -46,13 +46,13 @@ pub(super) fn columns_for(kind: &str) -> Vec<ColumnSpec> {
             string("Message", Field("/conditions/0/message", EMPTY)),
             string("Error", Field("/conditions/0/error", EMPTY)),
         ],
-        _ => flow_control_columns(kind),
-    }
+        _ => return None,
+    })
 }
 
-fn flow_control_columns(kind: &str) -> Vec<ColumnSpec> {
+pub(super) fn flow_control_columns(kind: &str) -> Option<Vec<ColumnSpec>> {
     let queuing = |name, pointer| string(name, Field(pointer, NONE));
-    match kind {
+    Some(match kind {
         "FlowSchema" => vec![
             NAME,
             string("PriorityLevel", Field("/spec/priorityLevelConfiguration/name", EMPTY)),
@@ -73,8 +73,8 @@ fn flow_control_columns(kind: &str) -> Vec<ColumnSpec> {
             queuing("QueueLengthLimit", "/spec/limited/limitResponse/queuing/queueLengthLimit"),
             AGE,
         ],
-        _ => Vec::new(),
-    }
+        _ => return None,
+    })
 }
 
 fn admission_policy_columns(rules: ColumnSpec) -> Vec<ColumnSpec> {

@@ -115,15 +115,16 @@ impl Printer {
     pub(crate) fn for_scale_of(schema: &SchemaRef) -> Self {
         let desired = integer("Desired", "/spec/replicas");
         let available = integer("Available", "/status/replicas");
-        let mut printer = Self::from_specs(&[NAME, desired, available, AGE]);
 
-        // Upstream defines the columns twice, with these differences.
-        match printer.columns.as_mut_slice() {
-            [name, ..] if schema.is_builtin() => name.format = "",
-            [.., age] => age.ty = "date",
-            [] => {}
+        // Upstream defines the columns twice, for built-in kinds and for custom resources, with these differences.
+        let mut name = NAME;
+        let mut age = AGE;
+        if schema.is_builtin() {
+            name.has_name_format = false;
+        } else {
+            age.ty = "date";
         }
-        printer
+        Self::from_specs(&[name, desired, available, age])
     }
 
     fn from_specs(specs: &[ColumnSpec]) -> Self {

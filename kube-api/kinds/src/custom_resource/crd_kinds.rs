@@ -133,7 +133,7 @@ fn crd_versions(level: Level, crd: &Value) -> CrdVersions {
 fn crd_version(crd: &Value, version: &Value) -> CrdVersion {
     let kind = text(crd, "/status/acceptedNames/kind");
     let apply_schema = schema::structural(kind, &version["schema"]["openAPIV3Schema"]);
-    let replicas = if has_subresource(version, "scale") { Some(scale_paths(version).spec) } else { None };
+    let replicas = scale_paths(version).map(|paths| paths.spec);
     CrdVersion { apply_schema, replicas }
 }
 
@@ -187,7 +187,7 @@ fn build_kind(crd: &Value, version: &Value, stored: &str, decoder: &StoredCustom
         printer: columns::printer(version),
         list_kind: Some(owned_text(crd, "/status/acceptedNames/listKind")),
         deprecation: deprecation_warning(crd, version).map(CowStr::Owned),
-        scale: scale_paths(version),
+        scale: scale_paths(version).unwrap_or_default(),
         open_api: Some(schema_json(version).into()),
         strategy: Arc::new(NoHooks),
         rules: Arc::new(build_rules(crd, version, decoder)),
@@ -231,17 +231,17 @@ fn selectable_field(field: &Value) -> Option<SelectableField> {
     Some(SelectableField { name, pointer: to_json_pointer(path)?, absent: "".into() })
 }
 
-fn scale_paths(version: &Value) -> ScalePaths {
+fn scale_paths(version: &Value) -> Option<ScalePaths> {
     if !has_subresource(version, "scale") {
-        return ScalePaths::default();
+        return None;
     }
 
     let scale = &version["subresources"]["scale"];
-    ScalePaths {
+    Some(ScalePaths {
         spec: scale_pointer(scale, "specReplicasPath"),
         status: scale_pointer(scale, "statusReplicasPath"),
         selector: Some(scale_pointer(scale, "labelSelectorPath")),
-    }
+    })
 }
 
 /// Returns one of the `scale` subresource's paths as a JSON pointer; empty if it is unset or not a simple path.

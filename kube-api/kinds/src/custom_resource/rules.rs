@@ -29,7 +29,8 @@ pub(super) struct CustomResourceRules {
     pub(super) schemas: Arc<VersionSchemas>,
     pub(super) api_version: String,
     pub(super) versions: Arc<CrdVersions>,
-    pub(super) scale: ScalePaths,
+    /// The paths of the `scale` subresource, if this version has it.
+    pub(super) scale: Option<ScalePaths>,
     /// Whether the CRD is being deleted.
     pub(super) is_terminating: bool,
     /// The schema's `x-kubernetes-validations`, if it has any.
@@ -188,13 +189,10 @@ impl CustomResourceRules {
 
     /// Validates the replica counts that the `scale` subresource exposes.
     fn validate_scale(&self, object: &Value) -> Vec<FieldError> {
-        // A version has the default paths only if it lacks the subresource.
-        if self.scale == ScalePaths::default() {
-            return Vec::new();
-        }
+        let Some(scale) = &self.scale else { return Vec::new() };
 
         let mut errors = Vec::new();
-        for pointer in [&self.scale.spec, &self.scale.status] {
+        for pointer in [&scale.spec, &scale.status] {
             let Some(replicas) = object.pointer(pointer).and_then(Value::as_i64) else { continue };
             let detail = if replicas < 0 {
                 "should be a non-negative integer".to_owned()

@@ -12,7 +12,7 @@ use kube_api_schema::schema::SchemaRef;
 use super::kind::CowStr;
 use super::{Kind, NoHooks, ScalePaths, SelectableField, StorageKey, Subresource, rules};
 use crate::columns::Printer;
-use definitions::{BASE_KINDS, KindDefinition, OPTIONAL_KINDS, VERSIONED_KINDS};
+use definitions::{BASE_KINDS, FieldDefinition, KindDefinition, OPTIONAL_KINDS, VERSIONED_KINDS};
 
 /// Returns the built-in kinds of a Kubernetes version, in discovery order.
 pub(super) fn builtin(level: Level) -> impl Iterator<Item = Kind> {
@@ -62,7 +62,7 @@ fn build_kind(level: Level, definition: &KindDefinition) -> Option<Kind> {
         verbs: words(definition.verbs),
         subresources: subresources.filter_map(|name| build_subresource(name, definition)).collect(),
         schema,
-        fields: definition.selectable_fields.split_whitespace().map(parse_selectable_field).collect(),
+        fields: definition.selectable_fields.iter().map(build_selectable_field).collect(),
         storage: storage_key(group, version, kind, plural),
         is_virtual: definition.is_virtual,
         generation: definition.tracks_generation,
@@ -125,10 +125,8 @@ fn storage_key(group: &'static str, version: &'static str, kind: &str, plural: &
     StorageKey { group: group.into(), plural: plural.into(), version: version.into() }
 }
 
-/// Parses one of [`KindDefinition`]'s selectable fields.
-fn parse_selectable_field(text: &'static str) -> SelectableField {
-    let (text, absent) = text.split_once(':').unwrap_or((text, ""));
-    let (name, path) = text.split_once('=').unwrap_or((text, text));
+fn build_selectable_field(definition: &FieldDefinition) -> SelectableField {
+    let FieldDefinition { name, path, absent } = *definition;
     let pointer = format!("/{}", path.replace('.', "/")).into();
     SelectableField { name: name.into(), pointer, absent: absent.into() }
 }

@@ -69,6 +69,9 @@ pub(crate) fn record_stored_version(crd: &mut Value) {
 
 /// Normalizes the schemas under `items` and `additionalProperties`, which decoding skips because these fields
 /// may also hold an array or a boolean.
+///
+/// This is the CRD's hook for [`KindRules::prune`](crate::kinds::KindRules::prune), which returns the paths of
+/// unknown fields. It reports none, so the result is always empty.
 pub fn normalize_schemas(crd: &mut Value) -> Vec<String> {
     const SCHEMA_PROPS: &str = "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps";
 

@@ -335,6 +335,7 @@ fn validate_set_items(item: &Value, path: &str, errors: &mut Vec<FieldError>) {
         _ => return,
     };
 
+    // Upstream's error shows the list type, even if it is about the map type.
     let detail = "must be atomic as item of a list with x-kubernetes-list-type=set";
     errors.push(FieldError::invalid(format!("{path}.items.{keyword}"), item[LIST_TYPE].clone(), detail));
 }
@@ -369,6 +370,7 @@ fn validate_map_list_items(item: &Value, keys: &[Value], path: &str, errors: &mu
 
         let property_path = format!("{path}.items.properties[{name}]");
         if matches!(text(property, "/type"), "array" | "object") {
+            // Upstream's error shows the item's type, not the property's.
             let detail = "must be a scalar type if parent array's x-kubernetes-list-type is map";
             errors.push(FieldError::invalid(format!("{property_path}.type"), ty, detail));
         }

@@ -32,6 +32,7 @@ const REGEX_FORMATS: &[(&str, &str)] = &[
     ("uuid5", "(?i)^[0-9a-f]{8}-?[0-9a-f]{4}-?5[0-9a-f]{3}-?[89ab][0-9a-f]{3}-?[0-9a-f]{12}$"),
 ];
 
+/// The formats that [`is_valid`] checks in code. The empty name is that of a schema without a format.
 const OTHER_FORMATS: [&str; 15] = [
     "byte",
     "cidr",
@@ -61,33 +62,45 @@ pub(in crate::crd) fn is_known(format: &str) -> bool {
     OTHER_FORMATS.contains(&format.as_str()) || REGEX_FORMATS.iter().any(|(name, _)| *name == format)
 }
 
+/// Whether `text` matches the pattern of `format`. A format without one accepts any string.
 fn matches_regex_format(format: &str, text: &str) -> bool {
-    static COMPILED: LazyLock<Vec<(&str, Option<Regex>)>> = LazyLock::new(|| {
-        REGEX_FORMATS.iter().map(|(name, pattern)| (*name, Regex::new(pattern).ok())).collect()
+    static COMPILED: LazyLock<Vec<(&str, Regex)>> = LazyLock::new(|| {
+        REGEX_FORMATS
+            .iter()
+            .map(|(name, pattern)| (*name, Regex::new(pattern).expect("the patterns are valid constants")))
+            .collect()
     });
     let entry = COMPILED.iter().find(|(name, _)| *name == format);
-    entry.and_then(|(_, regex)| regex.as_ref()).is_none_or(|regex| regex.is_match(text))
+    entry.is_none_or(|(_, regex)| regex.is_match(text))
+}
+
+/// Removes the dashes and spaces that group the digits of an ISBN or a credit card number.
+fn without_separators(text: &str) -> String {
+    text.replace(['-', ' '], "")
 }
 
 /// Whether `text` is valid in `format`. Any string is valid in an unrecognized format.
 pub(super) fn is_valid(format: &str, text: &str) -> bool {
-    let digits: String = text.chars().filter(|c| !matches!(c, '-' | ' ')).collect();
     match normalize_name(format).as_str() {
         "" | "password" => true,
         "byte" => !text.is_empty() && !text.contains(['\r', '\n']) && base64::decode(text).is_ok(),
         "cidr" => text.split_once('/').is_some_and(|(address, length)| is_cidr(address, length)),
-        "date" => text.len() == 10 && text.parse::<jiff::civil::Date>().is_ok(),
+        // jiff also accepts shorter forms, and a time after the date.
+        "date" => text.len() == "yyyy-mm-dd".len() && text.parse::<jiff::civil::Date>().is_ok(),
         "datetime" => is_date_time(text),
         "ipv4" => text.contains('.') && parse_ip_lenient(text).is_some(),
         "ipv6" => text.parse::<Ipv6Addr>().is_ok(),
-        "isbn" => is_isbn10(&digits) || is_isbn13(&digits),
-        "isbn10" => is_isbn10(&digits),
-        "isbn13" => is_isbn13(&digits),
+        "isbn" => {
+            let digits = without_separators(text);
+            is_isbn10(&digits) || is_isbn13(&digits)
+        }
+        "isbn10" => is_isbn10(&without_separators(text)),
+        "isbn13" => is_isbn13(&without_separators(text)),
         "k8slongname" => names::dns1123_subdomain(text).is_empty(),
         "k8sshortname" => names::dns1123_label(text).is_empty(),
         "uri" => text.starts_with('/') || text.parse::<http::Uri>().is_ok_and(|uri| uri.scheme().is_some()),
         "hostname" => is_hostname(text),
-        "creditcard" => matches_regex_format("creditcard", &digits),
+        "creditcard" => matches_regex_format("creditcard", &without_separators(text)),
         other => matches_regex_format(other, text),
     }
 }

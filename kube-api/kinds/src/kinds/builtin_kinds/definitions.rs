@@ -5,8 +5,8 @@ use kube_api_values::names::NameRule::{self, Dns1035Label, Dns1123Label, Dns1123
 
 use crate::kinds::Scope;
 
-/// The static description of a built-in kind, from which its [`Kind`](crate::kinds::Kind) is built. Lists are
-/// separated by spaces.
+/// The static description of a built-in kind, from which its [`Kind`](crate::kinds::Kind) is built. Lists of
+/// names are separated by spaces.
 #[derive(Clone, Copy)]
 pub(super) struct KindDefinition {
     pub(super) api_version: &'static str,
@@ -17,11 +17,35 @@ pub(super) struct KindDefinition {
     pub(super) categories: &'static str,
     pub(super) verbs: &'static str,
     pub(super) subresources: &'static str,
-    /// Each is `name` or `name=path`, followed by `:value` if an absent field does not match the empty string.
-    pub(super) selectable_fields: &'static str,
+    pub(super) selectable_fields: &'static [FieldDefinition],
     pub(super) name_rule: NameRule,
     pub(super) is_virtual: bool,
     pub(super) tracks_generation: bool,
+}
+
+/// The static description of a [`SelectableField`](crate::kinds::SelectableField).
+#[derive(Clone, Copy)]
+pub(super) struct FieldDefinition {
+    pub(super) name: &'static str,
+    /// The dotted path in the stored object.
+    pub(super) path: &'static str,
+    pub(super) absent: &'static str,
+}
+
+/// Describes a field whose name is its path, and which matches the empty string if it is absent.
+const fn field(name: &'static str) -> FieldDefinition {
+    FieldDefinition { name, path: name, absent: "" }
+}
+
+impl FieldDefinition {
+    const fn stored_at(self, path: &'static str) -> Self {
+        Self { path, ..self }
+    }
+
+    /// Sets the value of an absent field, or the JSON pointer of the field that stands in for it.
+    const fn if_absent(self, absent: &'static str) -> Self {
+        Self { absent, ..self }
+    }
 }
 
 const fn namespaced(api_version: &'static str, kind: &'static str, plural: &'static str) -> KindDefinition {
@@ -34,7 +58,7 @@ const fn namespaced(api_version: &'static str, kind: &'static str, plural: &'sta
         categories: "",
         verbs: "create delete deletecollection get list patch update watch",
         subresources: "",
-        selectable_fields: "",
+        selectable_fields: &[],
         name_rule: Dns1123Subdomain,
         is_virtual: false,
         tracks_generation: false,
@@ -62,7 +86,7 @@ impl KindDefinition {
         Self { subresources, ..self }
     }
 
-    const fn selectable_fields(self, selectable_fields: &'static str) -> Self {
+    const fn selectable_fields(self, selectable_fields: &'static [FieldDefinition]) -> Self {
         Self { selectable_fields, ..self }
     }
 
@@ -114,21 +138,48 @@ const STORAGE_V1: &str = "storage.k8s.io/v1";
 
 const POD_SUBRESOURCES: &str =
     "attach binding ephemeralcontainers eviction exec log portforward proxy resize status";
-const POD_FIELDS: &str = "spec.nodeName spec.restartPolicy spec.schedulerName spec.serviceAccountName \
-    spec.hostNetwork:false status.phase status.podIP status.nominatedNodeName";
-const EVENT_FIELDS: &str = "involvedObject.kind involvedObject.namespace involvedObject.name involvedObject.uid \
-    involvedObject.apiVersion involvedObject.resourceVersion involvedObject.fieldPath reason reportingComponent \
-    source=source.component:/reportingComponent type";
-const EVENT_V1_FIELDS: &str = "regarding.kind=involvedObject.kind regarding.namespace=involvedObject.namespace \
-    regarding.name=involvedObject.name regarding.uid=involvedObject.uid \
-    regarding.apiVersion=involvedObject.apiVersion regarding.resourceVersion=involvedObject.resourceVersion \
-    regarding.fieldPath=involvedObject.fieldPath reason reportingController=reportingComponent type";
+const POD_FIELDS: &[FieldDefinition] = &[
+    field("spec.nodeName"),
+    field("spec.restartPolicy"),
+    field("spec.schedulerName"),
+    field("spec.serviceAccountName"),
+    field("spec.hostNetwork").if_absent("false"),
+    field("status.phase"),
+    field("status.podIP"),
+    field("status.nominatedNodeName"),
+];
+const EVENT_FIELDS: &[FieldDefinition] = &[
+    field("involvedObject.kind"),
+    field("involvedObject.namespace"),
+    field("involvedObject.name"),
+    field("involvedObject.uid"),
+    field("involvedObject.apiVersion"),
+    field("involvedObject.resourceVersion"),
+    field("involvedObject.fieldPath"),
+    field("reason"),
+    field("reportingComponent"),
+    field("source").stored_at("source.component").if_absent("/reportingComponent"),
+    field("type"),
+];
+/// The Events of `events.k8s.io` are stored as core Events, whose fields have other names.
+const EVENT_V1_FIELDS: &[FieldDefinition] = &[
+    field("regarding.kind").stored_at("involvedObject.kind"),
+    field("regarding.namespace").stored_at("involvedObject.namespace"),
+    field("regarding.name").stored_at("involvedObject.name"),
+    field("regarding.uid").stored_at("involvedObject.uid"),
+    field("regarding.apiVersion").stored_at("involvedObject.apiVersion"),
+    field("regarding.resourceVersion").stored_at("involvedObject.resourceVersion"),
+    field("regarding.fieldPath").stored_at("involvedObject.fieldPath"),
+    field("reason"),
+    field("reportingController").stored_at("reportingComponent"),
+    field("type"),
+];
 
 const SERVICE: KindDefinition = namespaced("v1", "Service", "services")
     .short_names("svc")
     .categories("all")
     .subresources("proxy status")
-    .selectable_fields("spec.clusterIP spec.type");
+    .selectable_fields(&[field("spec.clusterIP"), field("spec.type")]);
 const RESOURCE_SLICE: KindDefinition =
     cluster(RESOURCE_V1, "ResourceSlice", "resourceslices").tracks_generation();
 
@@ -148,11 +199,11 @@ pub(super) const BASE_KINDS: &[KindDefinition] = &[
         .name_rule(Dns1123Label)
         .verbs("create delete get list patch update watch")
         .subresources("finalize status")
-        .selectable_fields("status.phase"),
+        .selectable_fields(&[field("status.phase")]),
     cluster("v1", "Node", "nodes")
         .short_names("no")
         .subresources("proxy status")
-        .selectable_fields("spec.unschedulable:false"),
+        .selectable_fields(&[field("spec.unschedulable").if_absent("false")]),
     namespaced("v1", "PersistentVolumeClaim", "persistentvolumeclaims")
         .short_names("pvc")
         .subresources("status"),
@@ -165,9 +216,9 @@ pub(super) const BASE_KINDS: &[KindDefinition] = &[
     workload("v1", "ReplicationController", "replicationcontrollers")
         .short_names("rc")
         .subresources("scale status")
-        .selectable_fields("status.replicas:0"),
+        .selectable_fields(&[field("status.replicas").if_absent("0")]),
     namespaced("v1", "ResourceQuota", "resourcequotas").short_names("quota").subresources("status"),
-    namespaced("v1", "Secret", "secrets").selectable_fields("type"),
+    namespaced("v1", "Secret", "secrets").selectable_fields(&[field("type")]),
     namespaced("v1", "ServiceAccount", "serviceaccounts").short_names("sa").subresources("token"),
     SERVICE.name_rule(Dns1035Label),
     cluster("apiregistration.k8s.io/v1", "APIService", "apiservices")
@@ -180,12 +231,12 @@ pub(super) const BASE_KINDS: &[KindDefinition] = &[
     workload("apps/v1", "ReplicaSet", "replicasets")
         .short_names("rs")
         .subresources("scale status")
-        .selectable_fields("status.replicas:0"),
+        .selectable_fields(&[field("status.replicas").if_absent("0")]),
     workload("apps/v1", "StatefulSet", "statefulsets")
         .short_names("sts")
         .name_rule(Dns1123Label)
         .subresources("scale status")
-        .selectable_fields("status.successful"),
+        .selectable_fields(&[field("status.successful")]),
     namespaced("events.k8s.io/v1", "Event", "events").short_names("ev").selectable_fields(EVENT_V1_FIELDS),
     cluster(AUTHENTICATION_V1, "SelfSubjectReview", "selfsubjectreviews").virtual_with_verbs("create"),
     cluster(AUTHENTICATION_V1, "TokenReview", "tokenreviews").virtual_with_verbs("create"),
@@ -199,12 +250,13 @@ pub(super) const BASE_KINDS: &[KindDefinition] = &[
     autoscaler("autoscaling/v2"),
     autoscaler("autoscaling/v1"),
     workload("batch/v1", "CronJob", "cronjobs").short_names("cj"),
-    workload("batch/v1", "Job", "jobs").selectable_fields("status.successful=status.succeeded:0"),
+    workload("batch/v1", "Job", "jobs")
+        .selectable_fields(&[field("status.successful").stored_at("status.succeeded").if_absent("0")]),
     cluster(CERTIFICATES_V1, "CertificateSigningRequest", "certificatesigningrequests")
         .short_names("csr")
         .name_rule(PathSegment)
         .subresources("approval status")
-        .selectable_fields("spec.signerName"),
+        .selectable_fields(&[field("spec.signerName")]),
     cluster(NETWORKING_V1, "IngressClass", "ingressclasses").tracks_generation(),
     namespaced(NETWORKING_V1, "Ingress", "ingresses")
         .short_names("ing")
@@ -246,7 +298,7 @@ pub(super) const BASE_KINDS: &[KindDefinition] = &[
     cluster(RESOURCE_V1, "DeviceClass", "deviceclasses").tracks_generation(),
     namespaced(RESOURCE_V1, "ResourceClaim", "resourceclaims").subresources("status"),
     namespaced(RESOURCE_V1, "ResourceClaimTemplate", "resourceclaimtemplates"),
-    RESOURCE_SLICE.selectable_fields("spec.driver spec.nodeName"),
+    RESOURCE_SLICE.selectable_fields(&[field("spec.driver"), field("spec.nodeName")]),
     cluster(FLOW_CONTROL_V1, "FlowSchema", "flowschemas").tracks_generation().subresources("status"),
     cluster(FLOW_CONTROL_V1, "PriorityLevelConfiguration", "prioritylevelconfigurations")
         .tracks_generation()
@@ -268,12 +320,16 @@ const KINDS_1_37: &[KindDefinition] = &[
     autoscaler("autoscaling/v1").tracks_generation(),
     cluster(CERTIFICATES_V1, "ClusterTrustBundle", "clustertrustbundles")
         .name_rule(PathSegment)
-        .selectable_fields("spec.signerName"),
+        .selectable_fields(&[field("spec.signerName")]),
     namespaced(CERTIFICATES_V1, "PodCertificateRequest", "podcertificaterequests")
         .subresources("status")
-        .selectable_fields("spec.signerName spec.podName spec.nodeName"),
+        .selectable_fields(&[field("spec.signerName"), field("spec.podName"), field("spec.nodeName")]),
     cluster(RESOURCE_V1, "DeviceTaintRule", "devicetaintrules").tracks_generation().subresources("status"),
-    RESOURCE_SLICE.selectable_fields("spec.driver spec.nodeName spec.pool.name"),
+    RESOURCE_SLICE.selectable_fields(&[
+        field("spec.driver"),
+        field("spec.nodeName"),
+        field("spec.pool.name"),
+    ]),
     cluster("storagemigration.k8s.io/v1", "StorageVersionMigration", "storageversionmigrations")
         .subresources("status"),
 ];

@@ -6,6 +6,7 @@ use kube_api_schema::decode::decode_embedded_json;
 use kube_api_schema::object::{field_mut, map_mut};
 use serde_json::{Value, json};
 
+use self::SourcePart::{Current, Metric, Target};
 use super::rename;
 use crate::kinds::builtin_kinds::builtin_schema;
 
@@ -30,17 +31,38 @@ const ANNOTATED_FIELDS: [AnnotatedField; 4] = [
     AnnotatedField { section: "status", field: "conditions", annotation: "conditions" },
 ];
 
+/// One of the objects into which `v2` groups the fields of a metric source.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SourcePart {
+    /// The metric's name and selector.
+    Metric,
+    /// The desired value, in a spec.
+    Target,
+    /// The observed value, in a status.
+    Current,
+}
+
+impl SourcePart {
+    fn key(self) -> &'static str {
+        match self {
+            Self::Metric => "metric",
+            Self::Target => "target",
+            Self::Current => "current",
+        }
+    }
+}
+
 /// A field of a metric source, which is flat in `v1` and nested in `v2`.
 struct MetricField {
     /// The only type of source that has the field, if not all do.
     only_in: Option<&'static str>,
     v1: &'static str,
-    v2_parent: &'static str,
+    v2_parent: SourcePart,
     v2: &'static str,
 }
 
 impl MetricField {
-    const fn new(v1: &'static str, v2_parent: &'static str, v2: &'static str) -> Self {
+    const fn new(v1: &'static str, v2_parent: SourcePart, v2: &'static str) -> Self {
         Self { only_in: None, v1, v2_parent, v2 }
     }
 
@@ -55,17 +77,17 @@ impl MetricField {
 
 /// Earlier rows take precedence.
 const METRIC_FIELDS: [MetricField; 11] = [
-    MetricField::new("metricName", "metric", "name"),
-    MetricField::new("metricSelector", "metric", "selector").only_in("external"),
-    MetricField::new("selector", "metric", "selector"),
-    MetricField::new("averageValue", "target", "averageValue").only_in("object"),
-    MetricField::new("averageValue", "current", "averageValue").only_in("object"),
-    MetricField::new("targetValue", "target", "value"),
-    MetricField::new("targetAverageValue", "target", "averageValue"),
-    MetricField::new("targetAverageUtilization", "target", "averageUtilization"),
-    MetricField::new("currentValue", "current", "value"),
-    MetricField::new("currentAverageValue", "current", "averageValue"),
-    MetricField::new("currentAverageUtilization", "current", "averageUtilization"),
+    MetricField::new("metricName", Metric, "name"),
+    MetricField::new("metricSelector", Metric, "selector").only_in("external"),
+    MetricField::new("selector", Metric, "selector"),
+    MetricField::new("averageValue", Target, "averageValue").only_in("object"),
+    MetricField::new("averageValue", Current, "averageValue").only_in("object"),
+    MetricField::new("targetValue", Target, "value"),
+    MetricField::new("targetAverageValue", Target, "averageValue"),
+    MetricField::new("targetAverageUtilization", Target, "averageUtilization"),
+    MetricField::new("currentValue", Current, "value"),
+    MetricField::new("currentAverageValue", Current, "averageValue"),
+    MetricField::new("currentAverageUtilization", Current, "averageUtilization"),
 ];
 
 /// Defaults the target CPU utilization of a `v1` HPA without metrics.
@@ -84,13 +106,13 @@ pub(super) fn to_v1(object: &mut Value) {
         let Some(mut value) = take(object, section, field) else { continue };
         match (field, &mut value) {
             ("metrics", Value::Array(metrics)) => {
-                if let Some(percent) = metrics.iter().find_map(|metric| cpu_utilization(metric, "target")) {
+                if let Some(percent) = metrics.iter().find_map(|metric| cpu_utilization(metric, Target)) {
                     field_mut(object, section).insert(TARGET_CPU_FIELD.to_owned(), percent.clone());
                 }
                 metrics_to_v1(metrics);
             }
             ("currentMetrics", Value::Array(metrics)) => {
-                if let Some(percent) = metrics.iter().find_map(|metric| cpu_utilization(metric, "current")) {
+                if let Some(percent) = metrics.iter().find_map(|metric| cpu_utilization(metric, Current)) {
                     field_mut(object, section).insert(CURRENT_CPU_FIELD.to_owned(), percent.clone());
                 }
                 metrics_to_v1(metrics);
@@ -112,8 +134,9 @@ pub(in crate::kinds) fn to_v2(object: &mut Value) {
     for AnnotatedField { section, field, annotation } in ANNOTATED_FIELDS {
         let Some(mut value) = take_annotation(object, annotation) else { continue };
         match (field, &mut value) {
-            ("metrics", Value::Array(metrics)) => metrics_to_v2(metrics, "target"),
-            ("currentMetrics", Value::Array(metrics)) => metrics_to_v2(metrics, "current"),
+            ("metrics", Value::Array(metrics)) => metrics_to_v2(metrics, Target),
+            ("currentMetrics", Value::Array(metrics)) => metrics_to_v2(metrics, Current),
+            // The keys of `behavior` are capitalized. Those of `conditions` are not, and stay as they are.
             _ => recase_keys(&mut value, str::make_ascii_lowercase),
         }
         field_mut(object, section).insert(field.to_owned(), value);
@@ -150,23 +173,23 @@ fn cpu_utilization_to_metrics(object: &mut Value) {
     }
 }
 
-/// Returns the percentage of a `v2` CPU metric. `value_field` is `target` in a spec and `current` in a status.
-fn cpu_utilization<'v>(metric: &'v Value, value_field: &str) -> Option<&'v Value> {
+/// Returns the target or current percentage of a `v2` CPU metric.
+fn cpu_utilization(metric: &Value, value_part: SourcePart) -> Option<&Value> {
     let resource = &metric["resource"];
     if resource["name"] != "cpu" {
         return None;
     }
-    resource[value_field].get("averageUtilization")
+    resource[value_part.key()].get("averageUtilization")
 }
 
 fn metrics_to_v1(metrics: &mut Vec<Value>) {
     // The target CPU utilization has a field of its own in `v1`.
-    metrics.retain(|metric| cpu_utilization(metric, "target").is_none());
+    metrics.retain(|metric| cpu_utilization(metric, Target).is_none());
 
     for (source_type, source) in metric_sources(metrics) {
         for field in &METRIC_FIELDS {
             if field.applies_to(source_type)
-                && let Some(value) = take(source, field.v2_parent, field.v2)
+                && let Some(value) = take(source, field.v2_parent.key(), field.v2)
             {
                 map_mut(source).insert(field.v1.to_owned(), value);
             }
@@ -178,17 +201,17 @@ fn metrics_to_v1(metrics: &mut Vec<Value>) {
     }
 }
 
-/// Converts metrics from their flat `v1` form. `value_field` is `target` in a spec and `current` in a status.
-fn metrics_to_v2(metrics: &mut [Value], value_field: &str) {
+/// Converts metrics from their flat `v1` form. Their values go into `value_part`.
+fn metrics_to_v2(metrics: &mut [Value], value_part: SourcePart) {
     for (source_type, source) in metric_sources(metrics) {
         rename(map_mut(source), "target", "describedObject");
 
         for field in &METRIC_FIELDS {
             if field.applies_to(source_type)
-                && (field.v2_parent == "metric" || field.v2_parent == value_field)
+                && (field.v2_parent == Metric || field.v2_parent == value_part)
                 && let Some(value) = map_mut(source).remove(field.v1)
             {
-                field_mut(source, field.v2_parent).insert(field.v2.to_owned(), value);
+                field_mut(source, field.v2_parent.key()).insert(field.v2.to_owned(), value);
             }
         }
 
