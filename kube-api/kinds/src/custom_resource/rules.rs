@@ -114,6 +114,7 @@ impl KindRules for CustomResourceRules {
     }
 
     fn warnings(&self, object: &Value) -> Vec<String> {
+        // An object with a resourceVersion is not new, and `warnings_on_update` covers the finalizers that it gains.
         if resource_version_precondition(object).is_some() {
             return Vec::new();
         }
