@@ -107,8 +107,8 @@ impl TenantMemory {
             return Ok(reservation);
         }
 
-        let waiting = self.add_waiting_requests(1);
-        let _leave = DropGuard::new(self, |memory| _ = memory.add_waiting_requests(-1));
+        let waiting = self.start_waiting();
+        let _stop_waiting = DropGuard::new(self, |memory| memory.stop_waiting());
         if waiting > MAX_WAITING_REQUESTS {
             return Err(self.exhausted());
         }
@@ -124,14 +124,16 @@ impl TenantMemory {
         Ok(reservation)
     }
 
-    /// Returns the tenant's new number of waiting requests.
-    fn add_waiting_requests(&self, change: isize) -> usize {
-        let waiting = &mut self.pool.usage.lock().waiting_requests;
-        let count = waiting.remove(&self.tenant).unwrap_or(0).saturating_add_signed(change);
-        if count > 0 {
-            waiting.insert(Arc::clone(&self.tenant), count);
-        }
-        count
+    /// Counts a request as waiting, and returns how many of the tenant's requests wait, including this one.
+    fn start_waiting(&self) -> usize {
+        let mut usage = self.pool.usage.lock();
+        let count = usage.waiting_requests.entry(Arc::clone(&self.tenant)).or_default();
+        *count += 1;
+        *count
+    }
+
+    fn stop_waiting(&self) {
+        subtract(&mut self.pool.usage.lock().waiting_requests, &self.tenant, 1);
     }
 
     /// Reserves memory for a caller that holds no seats, such as an open watch. Fails if none becomes free in time.
@@ -215,11 +217,17 @@ impl Drop for ReservedMemory {
         let TenantMemory { pool, tenant, .. } = &self.owner;
         let mut usage = pool.usage.lock();
         usage.total -= self.bytes;
-        match usage.by_tenant.get_mut(tenant) {
-            Some(held) if *held > self.bytes => *held -= self.bytes,
-            _ => _ = usage.by_tenant.remove(tenant),
-        }
+        subtract(&mut usage.by_tenant, tenant, self.bytes);
         drop(usage);
         pool.released.notify_waiters();
+    }
+}
+
+/// Lowers a tenant's count. The entry is removed at zero, so that the map holds only active tenants.
+fn subtract(counts: &mut HashMap<Arc<str>, usize>, tenant: &str, amount: usize) {
+    let Some(count) = counts.get_mut(tenant) else { return };
+    *count = count.saturating_sub(amount);
+    if *count == 0 {
+        counts.remove(tenant);
     }
 }

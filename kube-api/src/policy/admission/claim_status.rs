@@ -23,6 +23,19 @@ const ASSOCIATED_NODE: &str = "associated-node:";
 /// The verb prefix that covers the claims of every node.
 const ARBITRARY_NODE: &str = "arbitrary-node:";
 
+/// The permission to allocate or reserve a claim. It uses the plain verbs, and must be granted cluster-wide.
+const BINDING_PERMISSION: Permission<'static> =
+    Permission { verb_prefixes: &[""], subresource: "binding", namespace: "", name: "" };
+
+/// A permission to update a subresource of ResourceClaims.
+struct Permission<'p> {
+    /// The prefixes of the verb, of which any one is enough.
+    verb_prefixes: &'p [&'p str],
+    subresource: &'static str,
+    namespace: &'p str,
+    name: &'p str,
+}
+
 /// Authorizes ResourceClaim status changes. Upstream does this in validation, so the plugin cannot be disabled.
 #[derive(Debug)]
 pub(super) struct ClaimStatusRights(pub(super) Arc<dyn Authorizer>);
@@ -44,7 +57,7 @@ impl Admission for ClaimStatusRights {
 
         let changes_binding = new.at("/status/allocation") != old.at("/status/allocation")
             || new.at("/status/reservedFor") != old.at("/status/reservedFor");
-        if changes_binding && let Some(denial) = self.denial(review, &[""], "binding", "", "").await {
+        if changes_binding && let Some(denial) = self.denial(review, &BINDING_PERMISSION).await {
             let detail = format!(
                 "changing status.allocation or status.reservedFor requires resource=\"resourceclaims/binding\", verb=\"update\" permission: {denial}"
             );
@@ -56,7 +69,13 @@ impl Admission for ClaimStatusRights {
 
         // The driver's name serves as the resource name, so that a role can be limited to one driver.
         for driver in changed_drivers(new, old) {
-            if let Some(denial) = self.denial(review, prefixes, "driver", review.namespace, driver).await {
+            let permission = Permission {
+                verb_prefixes: prefixes,
+                subresource: "driver",
+                namespace: review.namespace,
+                name: driver,
+            };
+            if let Some(denial) = self.denial(review, &permission).await {
                 let verbs: Vec<String> = prefixes.iter().map(|prefix| format!("{prefix}update")).collect();
                 let detail = format!(
                     "changing status.devices requires resource=\"resourceclaims/driver\", verb=\"[{}]\" permission: {denial}",
@@ -72,14 +91,8 @@ impl Admission for ClaimStatusRights {
 impl ClaimStatusRights {
     /// Returns the first denial, unless the user may `update` or `patch` the subresource. Either verb is enough,
     /// because admission cannot tell the two apart and they are equally powerful.
-    async fn denial(
-        &self,
-        review: &Review<'_>,
-        verb_prefixes: &[&str],
-        subresource: &str,
-        namespace: &str,
-        name: &str,
-    ) -> Option<Error> {
+    async fn denial(&self, review: &Review<'_>, permission: &Permission<'_>) -> Option<Error> {
+        let Permission { verb_prefixes, subresource, namespace, name } = *permission;
         let resource = [GROUP, "resourceclaims", subresource];
         let mut first_denial = None;
         for prefix in verb_prefixes {

@@ -17,10 +17,9 @@ use super::{Admission, Operation, Review};
 #[derive(Debug)]
 pub(super) struct DefaultClassPlugin {
     name: &'static str,
-    /// The group and resource of the objects to default.
-    resource: (&'static str, &'static str),
-    /// The group and resource of the class objects.
-    class_resource: (&'static str, &'static str),
+    /// The resource of the objects to default.
+    resource: Resource,
+    class_resource: Resource,
     /// The `spec` field that names the class.
     field: &'static str,
     /// The deprecated annotation that names the class.
@@ -29,10 +28,16 @@ pub(super) struct DefaultClassPlugin {
     default_annotations: &'static [&'static str],
 }
 
+#[derive(Debug)]
+struct Resource {
+    group: &'static str,
+    plural: &'static str,
+}
+
 pub(super) const STORAGE: DefaultClassPlugin = DefaultClassPlugin {
     name: "DefaultStorageClass",
-    resource: ("", "persistentvolumeclaims"),
-    class_resource: ("storage.k8s.io", "storageclasses"),
+    resource: Resource { group: "", plural: "persistentvolumeclaims" },
+    class_resource: Resource { group: "storage.k8s.io", plural: "storageclasses" },
     field: "storageClassName",
     legacy_annotation: "volume.beta.kubernetes.io/storage-class",
     default_annotations: &[
@@ -43,8 +48,8 @@ pub(super) const STORAGE: DefaultClassPlugin = DefaultClassPlugin {
 
 pub(super) const INGRESS: DefaultClassPlugin = DefaultClassPlugin {
     name: "DefaultIngressClass",
-    resource: ("networking.k8s.io", "ingresses"),
-    class_resource: ("networking.k8s.io", "ingressclasses"),
+    resource: Resource { group: "networking.k8s.io", plural: "ingresses" },
+    class_resource: Resource { group: "networking.k8s.io", plural: "ingressclasses" },
     field: "ingressClassName",
     legacy_annotation: "kubernetes.io/ingress.class",
     default_annotations: &["ingressclass.kubernetes.io/is-default-class"],
@@ -57,8 +62,7 @@ impl Admission for DefaultClassPlugin {
     }
 
     fn handles(&self, review: &Review<'_>) -> bool {
-        let (group, plural) = self.resource;
-        review.is(Operation::Create, group, plural)
+        review.is(Operation::Create, self.resource.group, self.resource.plural)
     }
 
     async fn admit(
@@ -76,8 +80,7 @@ impl Admission for DefaultClassPlugin {
             return Ok(());
         }
 
-        let (group, plural) = self.class_resource;
-        let classes = lookup.list(group, plural, "").await?;
+        let classes = lookup.list(self.class_resource.group, self.class_resource.plural, "").await?;
         if let Some(class) = newest(classes.iter().filter(|class| self.is_default(class))) {
             spec.insert(self.field.to_owned(), meta(class, "name").into());
         }

@@ -14,15 +14,22 @@ use serde_json::Value;
 use super::Review;
 use super::matching::AdmissionAttributes;
 
-/// The equivalent API version in which a request matched a webhook's or policy's rules, or `None` if it
-/// matched in its own version.
+/// The API version in which a request matched a webhook's or policy's rules.
 #[derive(Debug, Clone)]
-pub(super) struct MatchedApiVersion(pub(super) Option<Arc<Kind>>);
+pub(super) enum MatchedApiVersion {
+    /// The request's own version.
+    Requested,
+    /// Another version of the same resource, which `matchPolicy: Equivalent` allows.
+    Equivalent(Arc<Kind>),
+}
 
 impl MatchedApiVersion {
     /// Returns the kind in the API version that the webhook's or policy's rules matched.
     pub(super) fn kind<'k>(&'k self, request_kind: &'k Kind) -> &'k Kind {
-        self.0.as_deref().unwrap_or(request_kind)
+        match self {
+            Self::Requested => request_kind,
+            Self::Equivalent(kind) => kind,
+        }
     }
 
     /// Returns the schema of the objects that [`MatchedApiVersion::convert`] produces.
@@ -37,16 +44,18 @@ impl MatchedApiVersion {
         attrs: &AdmissionAttributes<'_>,
         object: Option<&Value>,
     ) -> Result<Value> {
+        let Some(object) = object else { return Ok(Value::Null) };
         let request_kind = attrs.review.kind;
-        match (&self.0, object) {
-            (_, Some(object)) if attrs.review.subresource == "scale" => {
-                // A count of zero stays in the Scale, so that a policy can compare it.
-                Ok(scale::to_scale(request_kind, object))
+        if attrs.review.subresource == "scale" {
+            // A count of zero stays in the Scale, so that a policy can compare it.
+            return Ok(scale::to_scale(request_kind, object));
+        }
+
+        match self {
+            Self::Requested => Ok(object.clone()),
+            Self::Equivalent(kind) => {
+                convert::convert_between(request_kind, kind, object.clone(), attrs.lookup).await
             }
-            (Some(other), Some(object)) => {
-                convert::convert_between(request_kind, other, object.clone(), attrs.lookup).await
-            }
-            _ => Ok(object.cloned().unwrap_or_default()),
         }
     }
 
@@ -59,7 +68,7 @@ impl MatchedApiVersion {
     ) -> Result<Value> {
         let request_kind = attrs.review.kind;
         let sub_schema = subresource_schema(attrs);
-        if let Some(matched_kind) = &self.0
+        if let Self::Equivalent(matched_kind) = self
             && sub_schema.is_none()
         {
             object = convert::convert_between(matched_kind, request_kind, object, attrs.lookup).await?;

@@ -67,8 +67,27 @@ struct ResourceRule {
     versions: Vec<String>,
     /// Patterns of the form `resource` or `resource/subresource`, in which either part may be `*`.
     resources: Vec<String>,
-    scope: String,
+    scope: RuleScope,
     names: Vec<String>,
+}
+
+/// The `scope` of a rule.
+#[derive(Debug, Clone, Copy)]
+enum RuleScope {
+    Cluster,
+    Namespaced,
+    /// `*`, which is also the default.
+    All,
+}
+
+impl RuleScope {
+    fn of_rule(rule: &Value) -> Self {
+        match rule["scope"].as_str() {
+            Some("Cluster") => Self::Cluster,
+            Some("Namespaced") => Self::Namespaced,
+            _ => Self::All,
+        }
+    }
 }
 
 impl RequestMatcher {
@@ -96,6 +115,7 @@ impl RequestMatcher {
     /// # Errors
     /// Fails if the rules match but a selector cannot be evaluated.
     pub(super) async fn matches(&self, attrs: &AdmissionAttributes<'_>) -> Result<Option<MatchedApiVersion>> {
+        // Webhooks and policies see a request such as an eviction, but not the writes that execute it.
         if attrs.review.context.is_admitted() {
             return Ok(None);
         }
@@ -128,7 +148,7 @@ impl RequestMatcher {
             return None;
         }
         if self.matches_all {
-            return Some(MatchedApiVersion(None));
+            return Some(MatchedApiVersion::Requested);
         }
         attrs.match_rules(&self.rules, &versions)
     }
@@ -141,7 +161,7 @@ impl ResourceRule {
             groups: string_list(rule, "/apiGroups"),
             versions: string_list(rule, "/apiVersions"),
             resources: string_list(rule, "/resources"),
-            scope: rule["scope"].as_str().unwrap_or("*").to_owned(),
+            scope: RuleScope::of_rule(rule),
             names: string_list(rule, "/resourceNames"),
         }
     }
@@ -159,10 +179,10 @@ impl ResourceRule {
     fn matches(&self, attrs: &AdmissionAttributes<'_>, kind: &Kind) -> bool {
         let review = attrs.review;
         let is_namespaced = !review.namespace.is_empty() && !is_namespace(kind);
-        let is_in_scope = match self.scope.as_str() {
-            "Namespaced" => is_namespaced,
-            "Cluster" => !is_namespaced,
-            _ => true,
+        let is_in_scope = match self.scope {
+            RuleScope::Cluster => !is_namespaced,
+            RuleScope::Namespaced => is_namespaced,
+            RuleScope::All => true,
         };
 
         is_in_scope
@@ -238,12 +258,12 @@ impl<'w> AdmissionAttributes<'w> {
     /// Returns the version in which a rule matches: the request's own if possible, or else one of `versions`.
     fn match_rules(&self, rules: &[ResourceRule], versions: &[Arc<Kind>]) -> Option<MatchedApiVersion> {
         if rules.iter().any(|rule| rule.matches(self, self.review.kind)) {
-            return Some(MatchedApiVersion(None));
+            return Some(MatchedApiVersion::Requested);
         }
 
         for rule in rules {
             if let Some(kind) = versions.iter().find(|kind| rule.matches(self, kind)) {
-                return Some(MatchedApiVersion(Some(Arc::clone(kind))));
+                return Some(MatchedApiVersion::Equivalent(Arc::clone(kind)));
             }
         }
         None

@@ -9,6 +9,7 @@ use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::counter::Counter;
 
 use super::expression::ExpressionError;
+use super::matching::OperationName;
 
 /// Upstream's histogram buckets in seconds, for phases and plugins, webhook calls, match conditions, and
 /// policy checks.
@@ -153,21 +154,35 @@ impl Default for PolicyCheckMetrics {
     }
 }
 
+/// The labels of the [`MatchConditionMetrics`].
+#[derive(Debug, Clone, Copy)]
+pub(super) struct MatchConditionLabels<'l> {
+    /// The name of the webhook or policy.
+    pub(super) name: &'l str,
+    /// `webhook` or `policy`.
+    pub(super) kind: &'static str,
+    /// The admission step, which is the `type` label.
+    pub(super) step: &'static str,
+    pub(super) operation: OperationName,
+}
+
 impl AdmissionMetrics {
-    /// Records one evaluation of `matchConditions`. The labels are the name, the kind (webhook or policy),
-    /// the type and the operation.
+    /// Records one evaluation of `matchConditions`.
     pub(super) fn record_match_conditions(
         &self,
-        labels: [&str; 4],
+        labels: MatchConditionLabels<'_>,
         elapsed: Duration,
         result: &Result<bool, ExpressionError>,
     ) {
-        self.conditions.durations.with_label_values(labels).observe(elapsed.as_secs_f64());
-        match result {
-            Ok(true) => {}
-            Ok(false) => _ = self.conditions.exclusions.with_label_values(labels).inc(),
-            Err(_) => _ = self.conditions.errors.with_label_values(labels).inc(),
-        }
+        let values = [labels.name, labels.kind, labels.step, labels.operation.as_str()];
+        self.conditions.durations.with_label_values(values).observe(elapsed.as_secs_f64());
+
+        let counter = match result {
+            Ok(true) => return,
+            Ok(false) => &self.conditions.exclusions,
+            Err(_) => &self.conditions.errors,
+        };
+        counter.with_label_values(values).inc();
     }
 }
 

@@ -59,6 +59,7 @@ impl Admission for NamespaceLifecycle {
         }
         let name = review.namespace;
         let Some(namespace) = read(name, review.context, lookup).await? else {
+            // A platform may serve only its own kinds, and then no Namespace can exist.
             if !lookup.serves("", "namespaces") {
                 return Ok(());
             }

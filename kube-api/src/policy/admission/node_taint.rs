@@ -4,11 +4,13 @@
 use async_trait::async_trait;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
+use kube_api_schema::object::{field_mut, list};
 use serde_json::{Value, json};
 
 use super::{Admission, Operation, Review};
 
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
+const NO_SCHEDULE: &str = "NoSchedule";
 
 #[derive(Debug)]
 pub(super) struct TaintNodesByCondition;
@@ -26,15 +28,19 @@ impl Admission for TaintNodesByCondition {
         _old: Option<&Value>,
         _lookup: &dyn Lookup,
     ) -> Result<()> {
-        if object.get("spec").is_none_or(Value::is_null) {
-            object["spec"] = json!({});
+        if list(object, "/spec/taints").iter().any(is_not_ready_taint) {
+            return Ok(());
         }
-        let taint = json!({"key": NOT_READY, "effect": "NoSchedule"});
-        match object["spec"].get_mut("taints").and_then(Value::as_array_mut) {
-            Some(taints) if taints.iter().any(|t| t["key"] == NOT_READY && t["effect"] == "NoSchedule") => {}
-            Some(taints) => taints.push(taint),
-            None => object["spec"]["taints"] = json!([taint]),
+
+        let taint = json!({"key": NOT_READY, "effect": NO_SCHEDULE});
+        match field_mut(object, "spec").entry("taints").or_insert(Value::Null) {
+            Value::Array(taints) => taints.push(taint),
+            unset => *unset = json!([taint]),
         }
         Ok(())
     }
+}
+
+fn is_not_ready_taint(taint: &Value) -> bool {
+    taint["key"] == NOT_READY && taint["effect"] == NO_SCHEDULE
 }

@@ -13,41 +13,44 @@ use serde_json::{Map, Value, json};
 
 use super::{Admission, AdmissionConfig, Review, pod_security};
 
-/// A plugin defined by a mutate and a validate function. Both take the new object and the old one, which is
-/// `null` on create.
+/// Changes the new object. The old one is `null` on create.
+type MutateFn = fn(new: &mut Value, old: &Value);
+/// Returns the denial message if the new object is rejected. The old one is `null` on create.
+type ValidateFn = fn(new: &Value, old: &Value) -> Option<String>;
+
+/// A plugin that mutates or validates one resource of the core group.
 #[derive(Debug, Clone, Copy)]
 struct OptionalAdmissionPlugin {
     name: &'static str,
     plural: &'static str,
-    mutate: fn(&mut Value, &Value),
-    /// Returns the denial message, if the object is rejected.
-    validate_object: fn(&Value, &Value) -> Option<String>,
+    mutate: Option<MutateFn>,
+    validate: Option<ValidateFn>,
 }
 
-const POD_PLUGIN_DEFAULTS: OptionalAdmissionPlugin =
-    OptionalAdmissionPlugin { name: "", plural: "pods", mutate: |_, _| {}, validate_object: |_, _| None };
 const PLUGINS: [OptionalAdmissionPlugin; 4] = [
     OptionalAdmissionPlugin {
         name: "LimitPodHardAntiAffinityTopology",
-        validate_object: require_hostname_anti_affinity,
-        ..POD_PLUGIN_DEFAULTS
+        plural: "pods",
+        mutate: None,
+        validate: Some(require_hostname_anti_affinity),
     },
     OptionalAdmissionPlugin {
         name: "AlwaysPullImages",
-        mutate: set_pull_always,
-        validate_object: require_pull_always,
-        ..POD_PLUGIN_DEFAULTS
+        plural: "pods",
+        mutate: Some(set_pull_always),
+        validate: Some(require_pull_always),
     },
     OptionalAdmissionPlugin {
         name: "ExtendedResourceToleration",
-        mutate: add_extended_resource_tolerations,
-        ..POD_PLUGIN_DEFAULTS
+        plural: "pods",
+        mutate: Some(add_extended_resource_tolerations),
+        validate: None,
     },
     OptionalAdmissionPlugin {
         name: "DenyServiceExternalIPs",
         plural: "services",
-        validate_object: super::external_ips::deny_new_external_ips,
-        ..POD_PLUGIN_DEFAULTS
+        mutate: None,
+        validate: Some(super::external_ips::deny_new_external_ips),
     },
 ];
 const CONTAINER_FIELDS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
@@ -89,7 +92,9 @@ impl Admission for OptionalAdmissionPlugin {
         old: Option<&Value>,
         _: &dyn Lookup,
     ) -> Result<()> {
-        (self.mutate)(new, old.unwrap_or_default());
+        if let Some(mutate) = self.mutate {
+            mutate(new, old.unwrap_or_default());
+        }
         Ok(())
     }
 
@@ -101,7 +106,8 @@ impl Admission for OptionalAdmissionPlugin {
         _: &dyn Lookup,
     ) -> Result<()> {
         if let Some(new) = new
-            && let Some(detail) = (self.validate_object)(new, old.unwrap_or_default())
+            && let Some(validate) = self.validate
+            && let Some(detail) = validate(new, old.unwrap_or_default())
         {
             return Err(Error::forbidden(review.target(), detail));
         }
@@ -158,7 +164,7 @@ fn add_extended_resource_tolerations(pod: &mut Value, _old: &Value) {
     let extended_resources: BTreeSet<&String> = containers(pod)
         .filter_map(|(_, container)| container["resources"]["requests"].as_object())
         .flat_map(Map::keys)
-        .filter(|name| name.contains('/') && !name.contains("kubernetes.io/"))
+        .filter(|name| is_extended_resource(name))
         .collect();
 
     let mut tolerations = list(pod, "/spec/tolerations").to_vec();
@@ -172,6 +178,11 @@ fn add_extended_resource_tolerations(pod: &mut Value, _old: &Value) {
     if !tolerations.is_empty() {
         field_mut(pod, "spec").insert("tolerations".to_owned(), tolerations.into());
     }
+}
+
+/// Whether a resource name has a domain outside of `kubernetes.io`, as `example.com/gpu` does.
+fn is_extended_resource(name: &str) -> bool {
+    name.contains('/') && !name.contains("kubernetes.io/")
 }
 
 /// Rejects a new pod whose required anti-affinity has a topology other than the node.

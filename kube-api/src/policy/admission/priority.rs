@@ -11,6 +11,9 @@ use serde_json::{Map, Value};
 
 use super::{Admission, Operation, Review};
 
+/// The built-in PriorityClasses, which cannot be deleted.
+const SYSTEM_CLASSES: [&str; 2] = ["system-node-critical", "system-cluster-critical"];
+
 #[derive(Debug)]
 pub(super) struct Priority;
 
@@ -52,7 +55,13 @@ impl Admission for Priority {
         old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        if new.is_none() && matches!(review.name, "system-node-critical" | "system-cluster-critical") {
+        // Pods are also handled by this plugin, but only in `admit`.
+        if !is_priority_class(review) {
+            return Ok(());
+        }
+
+        let is_delete = new.is_none();
+        if is_delete && SYSTEM_CLASSES.contains(&review.name) {
             let detail = "this is a system priority class and cannot be deleted";
             return Err(Error::forbidden(review.target(), detail));
         }

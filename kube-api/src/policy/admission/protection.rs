@@ -4,6 +4,7 @@
 use async_trait::async_trait;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
+use kube_api_schema::object::list;
 use serde_json::{Value, json};
 
 use super::{Admission, Operation, Review};
@@ -38,14 +39,15 @@ impl Admission for StorageObjectInUseProtection {
         _old: Option<&Value>,
         _lookup: &dyn Lookup,
     ) -> Result<()> {
-        let metadata = object.get_mut("metadata").and_then(Value::as_object_mut);
-        if let (Some(finalizer), Some(metadata)) = (finalizer(review), metadata) {
-            let list = metadata.entry("finalizers").or_insert_with(|| json!([]));
-            match list.as_array_mut() {
-                Some(list) if list.iter().any(|existing| existing == finalizer) => {}
-                Some(list) => list.push(finalizer.into()),
-                None => *list = json!([finalizer]),
-            }
+        let Some(finalizer) = finalizer(review) else { return Ok(()) };
+        if list(object, "/metadata/finalizers").iter().any(|existing| existing == finalizer) {
+            return Ok(());
+        }
+
+        let Some(Value::Object(metadata)) = object.get_mut("metadata") else { return Ok(()) };
+        match metadata.entry("finalizers").or_insert(Value::Null) {
+            Value::Array(finalizers) => finalizers.push(finalizer.into()),
+            unset => *unset = json!([finalizer]),
         }
         Ok(())
     }

@@ -14,6 +14,8 @@ pub(crate) const PATCH_ANNOTATION_PREFIX: &str = "patch.webhook.admission.k8s.io
 
 /// The maximum number of warnings, and of annotations, in one request. Any more are dropped.
 const MAX_ENTRIES: usize = 256;
+/// The number of annotations from which patches are dropped, which leaves room for the other annotations.
+const MAX_ENTRIES_FOR_PATCH: usize = MAX_ENTRIES / 2;
 /// The maximum total size of a request's warnings and annotations.
 const MAX_BYTES: usize = 256 * 1024;
 
@@ -53,8 +55,8 @@ impl Recorder {
             return;
         }
 
-        notes.charge(text.len());
-        if notes.has_room(notes.warnings.len()) {
+        let is_within_size = notes.charge(text.len());
+        if is_within_size && notes.warnings.len() < MAX_ENTRIES {
             notes.warnings.push(text);
         }
     }
@@ -73,8 +75,8 @@ impl Recorder {
         let Some(notes) = &self.0 else { return };
         let mut notes = notes.lock();
 
-        notes.charge(key.len() + value.len());
-        if notes.has_room(notes.annotations.0.len()) {
+        let is_within_size = notes.charge(key.len() + value.len());
+        if is_within_size && notes.annotations.0.len() < MAX_ENTRIES {
             notes.annotations.0.insert(key, value);
         }
     }
@@ -87,7 +89,7 @@ impl Recorder {
         let annotations = &mut notes.annotations.0;
 
         let bytes = value.len() + annotations.values().map(String::len).sum::<usize>();
-        if annotations.len() < MAX_ENTRIES / 2 && bytes <= MAX_BYTES {
+        if annotations.len() < MAX_ENTRIES_FOR_PATCH && bytes <= MAX_BYTES {
             annotations.insert(format!("{PATCH_ANNOTATION_PREFIX}round_{round}_index_{index}"), value);
         }
     }
@@ -104,8 +106,8 @@ impl Recorder {
             return;
         }
 
-        notes.charge(item.to_string().len());
-        if notes.has_room(items.len()) {
+        let is_within_size = notes.charge(item.to_string().len());
+        if is_within_size && items.len() < MAX_ENTRIES {
             items.push(item);
             notes.annotations.0.insert(key.to_owned(), Value::Array(items).to_string());
         }
@@ -125,14 +127,10 @@ impl Notes {
         self.warnings.is_empty() && self.decoding_warnings.is_empty() && self.annotations.0.is_empty()
     }
 
-    /// Counts the size of a new entry against the request's limit.
-    fn charge(&mut self, bytes: usize) {
+    /// Adds the size of a new entry to the request's total, and returns whether that is still within [`MAX_BYTES`].
+    fn charge(&mut self, bytes: usize) -> bool {
         self.bytes = self.bytes.saturating_add(bytes);
-    }
-
-    /// Whether the entry that was charged last may be added to a list of this length.
-    fn has_room(&self, entries: usize) -> bool {
-        entries < MAX_ENTRIES && self.bytes <= MAX_BYTES
+        self.bytes <= MAX_BYTES
     }
 }
 

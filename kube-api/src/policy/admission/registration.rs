@@ -24,18 +24,24 @@ struct ExpressionField {
     path: &'static str,
     /// The types that the result may have.
     results: &'static [&'static str],
+    /// Whether an expression that is already stored may have any result type.
+    allows_any_stored_result: bool,
 }
 
 const fn field(list: &'static str, path: &'static str, results: &'static [&'static str]) -> ExpressionField {
-    ExpressionField { list, path, results }
+    ExpressionField { list, path, results, allows_any_stored_result: false }
 }
 
 const MATCH_CONDITION: ExpressionField = field("matchConditions", "expression", &["bool"]);
+/// A variable may have any type, so its result is not checked.
 const VARIABLE: ExpressionField = field("variables", "expression", &[]);
 const MESSAGE: ExpressionField = field("validations", "messageExpression", &["string"]);
 const POLICY_FIELDS: [ExpressionField; 4] = [
     field("validations", "expression", &["bool"]),
-    field("auditAnnotations", "valueExpression", &["string", "null_type"]),
+    ExpressionField {
+        allows_any_stored_result: true,
+        ..field("auditAnnotations", "valueExpression", &["string", "null_type"])
+    },
     field("mutations", "applyConfiguration.expression", &["Object"]),
     field("mutations", "jsonPatch.expression", &["list(JSONPatch)"]),
 ];
@@ -207,9 +213,10 @@ impl ExpressionField {
     fn accepts_stored(&self, environment: &Environment, expression: &str) -> bool {
         let Ok(program) = environment.compile(expression) else { return false };
 
-        // Only an audit annotation has several result types, and a stored one may have any type.
         let result = program.result();
-        self.results.len() > 1 || result.is_dynamic() || self.results.contains(&result.to_string().as_str())
+        self.allows_any_stored_result
+            || result.is_dynamic()
+            || self.results.contains(&result.to_string().as_str())
     }
 }
 

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::{Admission, Operation, Review, mountable_secrets};
 
+const DEFAULT_ACCOUNT: &str = "default";
 const MOUNT_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const VOLUME_NAME_PREFIX: &str = "kube-api-access-";
 /// The file mode and the token lifetime of the projected volume. Both are upstream's.
@@ -49,7 +50,7 @@ impl Admission for ServiceAccount {
         }
 
         let name = match text(object, "/spec/serviceAccountName") {
-            "" => "default".to_owned(),
+            "" => DEFAULT_ACCOUNT.to_owned(),
             given => given.to_owned(),
         };
         let account = self.get_account(review, &name, lookup).await?;
@@ -106,18 +107,18 @@ impl Admission for ServiceAccount {
 impl ServiceAccount {
     async fn get_account(&self, review: &Review<'_>, name: &str, lookup: &dyn Lookup) -> Result<Arc<Value>> {
         let namespace = review.namespace;
-        match lookup.get("", "serviceaccounts", namespace, name).await? {
-            Some(account) => Ok(account),
-            None if name == "default" && !self.has_tokens => {
-                Ok(Arc::new(json!({"automountServiceAccountToken": false})))
-            }
-            None => Err(Error::forbidden(
-                review.target(),
-                format!(
-                    "error looking up service account {namespace}/{name}: serviceaccount {name:?} not found"
-                ),
-            )),
+        if let Some(account) = lookup.get("", "serviceaccounts", namespace, name).await? {
+            return Ok(account);
         }
+
+        // Without tokens, a pod need not wait for the default account. A stand-in that mounts no token takes its place.
+        if name == DEFAULT_ACCOUNT && !self.has_tokens {
+            return Ok(Arc::new(json!({"automountServiceAccountToken": false})));
+        }
+
+        let detail =
+            format!("error looking up service account {namespace}/{name}: serviceaccount {name:?} not found");
+        Err(Error::forbidden(review.target(), detail))
     }
 }
 

@@ -13,20 +13,28 @@ const TOPOLOGY_LABELS: [&str; 2] = ["topology.kubernetes.io/zone", "topology.kub
 #[derive(Debug)]
 pub(super) struct PodTopologyLabels;
 
-/// Returns the node that a Pod or a Binding names, or an empty string.
-fn node_name<'v>(review: &Review<'_>, object: &'v Value) -> &'v str {
-    match review.kind.plural.as_ref() {
-        "bindings" if text(object, "/target/kind") == "Node" => text(object, "/target/name"),
-        "bindings" => "",
-        _ => text(object, "/spec/nodeName"),
-    }
+fn is_binding(review: &Review<'_>) -> bool {
+    review.kind.plural == "bindings" && review.kind.group.is_empty()
+}
+
+/// Returns the node that a Pod or a Binding names, if any.
+fn node_name<'v>(review: &Review<'_>, object: &'v Value) -> Option<&'v str> {
+    let name = if is_binding(review) {
+        if text(object, "/target/kind") != "Node" {
+            return None;
+        }
+        text(object, "/target/name")
+    } else {
+        text(object, "/spec/nodeName")
+    };
+    if name.is_empty() { None } else { Some(name) }
 }
 
 #[async_trait]
 impl Admission for PodTopologyLabels {
     fn handles(&self, review: &Review<'_>) -> bool {
-        let is_binding = review.kind.plural == "bindings" && review.kind.group.is_empty();
-        review.is(Operation::Create, "", "pods") || (is_binding && review.operation == Operation::Create)
+        review.is(Operation::Create, "", "pods")
+            || (is_binding(review) && review.operation == Operation::Create)
     }
 
     async fn admit(
@@ -36,10 +44,7 @@ impl Admission for PodTopologyLabels {
         _old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        let name = node_name(review, object);
-        if name.is_empty() {
-            return Ok(());
-        }
+        let Some(name) = node_name(review, object) else { return Ok(()) };
 
         // Skip an unknown node here. An invalid node name is rejected by validation later.
         let Some(node_labels) = lookup.labels("", "nodes", "", name).await? else { return Ok(()) };

@@ -18,9 +18,7 @@ pub(super) struct VolumePhaseTime(pub(super) Clock);
 #[async_trait]
 impl Admission for VolumePhaseTime {
     fn handles(&self, review: &Review<'_>) -> bool {
-        review.subresource == "status"
-            && review.kind.plural == "persistentvolumes"
-            && review.kind.group.is_empty()
+        review.is_status("", "persistentvolumes")
     }
 
     async fn admit(
@@ -33,7 +31,9 @@ impl Admission for VolumePhaseTime {
         let old = &old.unwrap_or_default()["status"];
         let new = &object["status"];
 
-        if new["phase"] != old["phase"] && (new[TIME].is_null() || new[TIME] == old[TIME]) {
+        // A client that only sends the stored time back has not set it.
+        let is_set_by_client = !new[TIME].is_null() && new[TIME] != old[TIME];
+        if new["phase"] != old["phase"] && !is_set_by_client {
             field_mut(object, "status").insert(TIME.to_owned(), self.0.rfc3339().into());
         }
         Ok(())

@@ -172,19 +172,25 @@ impl ResponseStatus {
 impl Event {
     /// Serializes the event as a single line of JSON.
     pub fn to_json(&self) -> Bytes {
-        const HEAD: &[u8] = br#"{"kind":"Event","apiVersion":"audit.k8s.io/v1""#;
-        let mut out = Vec::with_capacity(1024);
-        out.extend_from_slice(HEAD);
+        const INITIAL_CAPACITY: usize = 1024;
+
+        let typed = TypedEvent { kind: "Event", api_version: "audit.k8s.io/v1", event: self };
+        let mut out = Vec::with_capacity(INITIAL_CAPACITY);
 
         // Serialization cannot fail: all keys are strings, and the output is a `Vec`.
-        let _ = serde_json::to_writer(&mut out, self);
-
-        // The event's opening brace becomes a comma, which joins its fields to those of the head.
-        if let Some(brace) = out.get_mut(HEAD.len()) {
-            *brace = b',';
-        }
+        let _ = serde_json::to_writer(&mut out, &typed);
         out.into()
     }
+}
+
+/// An event with the type fields that precede it on the wire.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct TypedEvent<'e> {
+    kind: &'static str,
+    api_version: &'static str,
+    #[serde(flatten)]
+    event: &'e Event,
 }
 
 fn authentication_metadata<S: Serializer>(verb: &Option<String>, serializer: S) -> Result<S::Ok, S::Error> {

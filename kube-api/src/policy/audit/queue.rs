@@ -149,17 +149,21 @@ impl AuditBatchWorker {
     /// Splits a batch so that each part fits the batch size limit.
     fn split_batch(&self, batch: Vec<QueuedEvent>) -> Vec<Vec<QueuedEvent>> {
         let limit = self.delivery.truncation.map_or(usize::MAX, |limits| limits.batch_bytes);
-        let mut parts = Vec::<Vec<QueuedEvent>>::new();
-        let mut size = 0;
-        for line in batch {
-            size += line.bytes.len();
-            match parts.last_mut() {
-                Some(part) if size <= limit => part.push(line),
-                _ => {
-                    size = line.bytes.len();
-                    parts.push(vec![line]);
-                }
+        let mut parts = Vec::new();
+        let mut part = Vec::new();
+        let mut part_bytes = 0;
+        for event in batch {
+            // An event that exceeds the limit by itself still gets a part of its own.
+            if !part.is_empty() && part_bytes + event.bytes.len() > limit {
+                parts.push(std::mem::take(&mut part));
+                part_bytes = 0;
             }
+            part_bytes += event.bytes.len();
+            part.push(event);
+        }
+
+        if !part.is_empty() {
+            parts.push(part);
         }
         parts
     }

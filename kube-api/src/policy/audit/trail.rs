@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::Response;
 use http::request::Parts;
+use http::{Response, StatusCode};
 use kube_api_http::body::Body;
 use kube_api_http::request::{RequestInfo, Verb};
 use kube_api_http::user::User;
@@ -232,17 +232,26 @@ impl AuditContext {
     ) -> Response<Body> {
         let Some(active) = &mut self.0 else { return response };
         let response = active.capture_response(response).await;
+
+        // A request that failed authentication has a single event, at the `ResponseStarted` stage.
+        let is_streaming = active.is_authenticated && is_long_running;
+        let is_complete = active.is_authenticated && !is_long_running;
+        let stage = if is_complete { Stage::ResponseComplete } else { Stage::ResponseStarted };
+
         // Ignore errors: the sink reports lost events itself, and the response is sent regardless.
-        if !active.is_authenticated {
-            let _ = active.emit(Stage::ResponseStarted).await;
-        } else if is_long_running {
-            let _ = active.emit(Stage::ResponseStarted).await;
+        let _ = active.emit(stage).await;
+
+        if is_streaming {
+            // The body drops the context when it ends, which records the final event.
             return response.map(|body| body.with_guard(Some(self)));
-        } else {
-            let _ = active.emit(Stage::ResponseComplete).await;
         }
-        self.0 = None;
+        self.finish();
         response
+    }
+
+    /// Ends the audit of a request whose final event has been recorded, so that `Drop` does not record another.
+    fn finish(mut self) {
+        self.0 = None;
     }
 }
 
@@ -255,10 +264,11 @@ impl Drop for AuditContext {
 
         let event = &mut active.event;
         if is_panicking {
-            event.response_status = Some(status_with_message(500, "APIServer panic'd"));
+            event.response_status =
+                Some(status_with_message(StatusCode::INTERNAL_SERVER_ERROR, "APIServer panic'd"));
         } else if event.response_status.is_none() {
             let status = if event.verb == Verb::Watch.as_str() {
-                status_with_message(200, "Connection closed early")
+                status_with_message(StatusCode::OK, "Connection closed early")
             } else {
                 abandoned_status()
             };
@@ -275,8 +285,8 @@ impl Drop for AuditContext {
     }
 }
 
-fn status_with_message(code: u16, message: &str) -> ResponseStatus {
-    ResponseStatus { code, message: message.to_owned(), ..ResponseStatus::default() }
+fn status_with_message(code: StatusCode, message: &str) -> ResponseStatus {
+    ResponseStatus { code: code.as_u16(), message: message.to_owned(), ..ResponseStatus::default() }
 }
 
 /// Returns the status of a request that was cancelled before its response. It is a failure, because a success
@@ -287,7 +297,7 @@ fn abandoned_status() -> ResponseStatus {
         message: "Timeout: request did not complete within requested timeout - context canceled".to_owned(),
         reason: "Timeout".to_owned(),
         details: Some(serde_json::json!({})),
-        code: 504,
+        code: StatusCode::GATEWAY_TIMEOUT.as_u16(),
         ..ResponseStatus::default()
     }
 }

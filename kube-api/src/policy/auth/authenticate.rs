@@ -11,7 +11,7 @@ use kube_api_pki::token::TokenError;
 use kube_api_schema::error::{Error, Result};
 use serde_json::Value;
 
-use super::account::{AuthenticatedToken, ServiceAccountAuthenticator};
+use super::account::{AccountTokenError, AuthenticatedToken, ServiceAccountAuthenticator};
 use super::bearer::BootstrapTokens;
 use super::credential::bearer_token;
 use super::{Anonymous, Authentication, RequestHeaders, TokenAuthenticator, TokenOwner, format_error_list};
@@ -37,6 +37,16 @@ pub(crate) struct Authenticator {
     anonymous: Anonymous,
     /// The API server's own audiences.
     audiences: Vec<String>,
+}
+
+/// The reason why no authenticator accepts a bearer token. Its message is a TokenReview's `status.error`.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum InvalidBearerToken {
+    #[error("invalid bearer token")]
+    Unrecognized,
+    /// Each authenticator that recognized the token has rejected it.
+    #[error("{}", format_error_list(.0))]
+    Rejected(Vec<TokenError>),
 }
 
 impl Authenticator {
@@ -74,25 +84,14 @@ impl Authenticator {
         }
 
         if let Some(FrontProxyCertificate(proxy)) = parts.extensions.get() {
-            return self.headers.user(&proxy.common_name, &parts.headers).ok_or(Error::Unauthorized);
+            return self.headers.user(&proxy.common_name, &parts.headers).map_err(|error| {
+                tracing::debug!(%error, "front proxy authentication failed");
+                Error::Unauthorized
+            });
         }
 
         if let Some(certificate) = parts.extensions.get::<ClientCertificate>() {
-            let mut user =
-                User::new(certificate.common_name.clone(), certificate.organizations.iter().cloned());
-            if let Some(CertificateInfo { id, uid, .. }) = parts.extensions.get() {
-                match uid {
-                    Ok(Some(uid)) => user.uid.clone_from(uid),
-                    Ok(None) => {}
-                    Err(error) => {
-                        tracing::debug!(%error, "client certificate authentication failed");
-                        return Err(Error::Unauthorized);
-                    }
-                }
-                user.extra
-                    .insert("authentication.kubernetes.io/credential-id".to_owned(), vec![id.to_string()]);
-            }
-            return Ok(user);
+            return certificate_user(certificate, parts.extensions.get());
         }
 
         let Some(token) = bearer_token(&parts.headers) else { return self.anonymous(parts) };
@@ -124,7 +123,7 @@ impl Authenticator {
     }
 
     /// Authenticates a bearer token for `audiences`, which default to the server's own. Returns its user and
-    /// valid audiences, or the message for a TokenReview's `status.error`.
+    /// valid audiences, or the reason why it is invalid.
     ///
     /// The outer error means that the objects that a token is bound to could not be read.
     pub(crate) async fn authenticate_token(
@@ -132,16 +131,17 @@ impl Authenticator {
         token: &str,
         audiences: &[String],
         objects: &dyn AuthnStorage,
-    ) -> Result<Result<AuthenticatedToken, String>> {
+    ) -> Result<Result<AuthenticatedToken, InvalidBearerToken>> {
         let requested = if audiences.is_empty() { &self.audiences } else { audiences };
 
         // A rejection is not final, because a later authenticator may accept the token.
         let mut rejections = Vec::new();
         if let Some(tokens) = &self.tokens {
-            match tokens.authenticate(token, requested, objects).await? {
+            match tokens.authenticate(token, requested, objects).await {
                 Ok(Some(accepted)) => return Ok(Ok(accepted)),
                 Ok(None) => {}
-                Err(error) => rejections.push(error),
+                Err(AccountTokenError::Rejected(error)) => rejections.push(error),
+                Err(AccountTokenError::Storage(error)) => return Err(error),
             }
         }
 
@@ -157,9 +157,9 @@ impl Authenticator {
         }
 
         if rejections.is_empty() {
-            return Ok(Err("invalid bearer token".to_owned()));
+            return Ok(Err(InvalidBearerToken::Unrecognized));
         }
-        Ok(Err(format_error_list(&rejections)))
+        Ok(Err(InvalidBearerToken::Rejected(rejections)))
     }
 
     /// Restricts a token's audiences, which default to the server's own, to the requested ones. Fails if they do
@@ -173,6 +173,23 @@ impl Authenticator {
         }
         Ok(owner.with_audiences(valid_audiences))
     }
+}
+
+/// Returns the user of a verified client certificate. Fails if the certificate's UID is invalid.
+fn certificate_user(certificate: &ClientCertificate, info: Option<&CertificateInfo>) -> Result<User> {
+    let mut user = User::new(certificate.common_name.clone(), certificate.organizations.iter().cloned());
+    let Some(CertificateInfo { id, uid, .. }) = info else { return Ok(user) };
+
+    match uid {
+        Ok(Some(uid)) => user.uid.clone_from(uid),
+        Ok(None) => {}
+        Err(error) => {
+            tracing::debug!(%error, "client certificate authentication failed");
+            return Err(Error::Unauthorized);
+        }
+    }
+    user.extra.insert("authentication.kubernetes.io/credential-id".to_owned(), vec![id.to_string()]);
+    Ok(user)
 }
 
 /// Adds the group `system:authenticated` to a token's user, unless the user is explicitly unauthenticated.

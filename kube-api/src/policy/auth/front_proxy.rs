@@ -1,6 +1,7 @@
 //! Authentication by the request headers that a trusted front proxy sets.
 
 use std::collections::BTreeMap;
+use std::str::Utf8Error;
 
 use http::{HeaderMap, HeaderName};
 use kube_api_http::user::{AUTHENTICATED, User};
@@ -35,16 +36,27 @@ impl Default for RequestHeaders {
     }
 }
 
+/// The reason why a request from a front proxy authenticates no user.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FrontProxyError {
+    #[error("the front proxy's name is not allowed")]
+    NameNotAllowed,
+    #[error("no header names a user")]
+    MissingUser,
+    #[error("the header {header} is not UTF-8")]
+    InvalidHeader { header: String, source: Utf8Error },
+}
+
 impl RequestHeaders {
-    /// Returns the user in the headers from the front proxy named `proxy`. Returns `None` if that proxy is
-    /// not allowed or names no user.
-    pub(crate) fn user(&self, proxy: &str, headers: &HeaderMap) -> Option<User> {
+    /// Returns the user in the headers from the front proxy named `proxy`.
+    pub(crate) fn user(&self, proxy: &str, headers: &HeaderMap) -> Result<User, FrontProxyError> {
         if !self.allowed_names.is_empty() && !self.allowed_names.iter().any(|name| name == proxy) {
             tracing::warn!(proxy, "rejected front proxy: name is not in the allowed names");
-            return None;
+            return Err(FrontProxyError::NameNotAllowed);
         }
 
-        let name = header_values(headers, &self.username)?.into_iter().next()?;
+        let names = header_values(headers, &self.username)?;
+        let name = names.into_iter().next().ok_or(FrontProxyError::MissingUser)?;
         let uid = header_values(headers, &self.uid)?.into_iter().next().unwrap_or_default();
 
         let mut groups = header_values(headers, &self.group)?;
@@ -62,7 +74,7 @@ impl RequestHeaders {
             let values = header_values(headers, &[header.as_str()])?;
             extra.entry(key).or_default().extend(values);
         }
-        Some(User { name, uid, groups, extra })
+        Ok(User { name, uid, groups, extra })
     }
 
     /// Returns the `extra` key of a header that has one of the extra prefixes. Header names are in lower case.
@@ -90,18 +102,20 @@ impl RequestHeaders {
     }
 }
 
-/// Returns the non-empty values of the named headers, or `None` if a value is not UTF-8.
-fn header_values(headers: &HeaderMap, names: &[impl AsRef<str>]) -> Option<Vec<String>> {
+/// Returns the non-empty values of the named headers.
+fn header_values(headers: &HeaderMap, names: &[impl AsRef<str>]) -> Result<Vec<String>, FrontProxyError> {
     let mut values = Vec::new();
     for name in names {
-        for value in headers.get_all(name.as_ref()) {
-            let value = std::str::from_utf8(value.as_bytes()).ok()?;
+        let name: &str = name.as_ref();
+        for value in headers.get_all(name) {
+            let value = std::str::from_utf8(value.as_bytes())
+                .map_err(|source| FrontProxyError::InvalidHeader { header: name.to_owned(), source })?;
             if !value.is_empty() {
                 values.push(value.to_owned());
             }
         }
     }
-    Some(values)
+    Ok(values)
 }
 
 #[cfg(test)]
@@ -139,9 +153,9 @@ mod tests {
     fn security_front_proxy_requires_allowed_name_and_username() {
         let rules = RequestHeaders { allowed_names: vec!["front".to_owned()], ..RequestHeaders::default() };
         let given = headers(&[("x-remote-user", "ann")]);
-        assert!(rules.user("front", &given).is_some());
-        assert!(rules.user("back", &given).is_none());
-        assert!(rules.user("front", &headers(&[("x-remote-group", "system:masters")])).is_none());
-        assert!(rules.user("front", &headers(&[("x-remote-user", "")])).is_none());
+        assert!(rules.user("front", &given).is_ok());
+        assert!(rules.user("back", &given).is_err());
+        assert!(rules.user("front", &headers(&[("x-remote-group", "system:masters")])).is_err());
+        assert!(rules.user("front", &headers(&[("x-remote-user", "")])).is_err());
     }
 }

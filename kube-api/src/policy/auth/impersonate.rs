@@ -105,16 +105,19 @@ impl ImpersonationRequest {
         Ok(Some(requested))
     }
 
-    /// Stores the values of one header, of which there is at least one.
-    fn set_from_header(&mut self, header: &str, mut values: Vec<String>) -> Result<()> {
-        match (header, header.strip_prefix(EXTRA_HEADER_PREFIX)) {
-            ("impersonate-user", _) => self.user = values.swap_remove(0),
-            ("impersonate-uid", _) => self.uid = values.swap_remove(0),
-            ("impersonate-group", _) => self.groups = values,
-            (_, Some(key)) => {
-                let key = url::path_unescape(key).unwrap_or_else(|| key.to_owned());
-                self.extra.insert(key, values);
-            }
+    /// Stores the values of one header. Of several users or UIDs, the first one counts.
+    fn set_from_header(&mut self, header: &str, values: Vec<String>) -> Result<()> {
+        if let Some(key) = header.strip_prefix(EXTRA_HEADER_PREFIX) {
+            // Keys are percent-encoded, because a header name cannot contain characters such as `/`.
+            let key = url::path_unescape(key).unwrap_or_else(|| key.to_owned());
+            self.extra.insert(key, values);
+            return Ok(());
+        }
+
+        match header {
+            "impersonate-user" => self.user = values.into_iter().next().unwrap_or_default(),
+            "impersonate-uid" => self.uid = values.into_iter().next().unwrap_or_default(),
+            "impersonate-group" => self.groups = values,
             // Reject unknown `Impersonate-*` headers, because ignoring such a header could grant more than
             // the client asked for.
             _ => return Err(Error::bad_request(format!("unknown impersonation header {header:?}"))),

@@ -37,18 +37,7 @@ pub(super) fn parse(
             .map_err(|error| ManifestError::Document { path: file.path.clone(), error: Box::new(error) })?;
     }
 
-    // Only the policy plugins have two kinds. Their bindings may not refer to policies in the API.
-    if let [policies, bindings] = all.as_slice() {
-        for (name, binding) in &bindings.objects {
-            let policy = text(binding, "/spec/policyName");
-            if !policies.objects.contains_key(policy) {
-                return Err(ManifestError::MissingPolicy {
-                    policy: policy.to_owned(),
-                    binding: name.clone(),
-                });
-            }
-        }
-    }
+    check_policy_references(&all)?;
 
     let mut objects = WatchedObjects::new(kinds);
     for manifests in all {
@@ -57,6 +46,23 @@ pub(super) fn parse(
         }
     }
     Ok(objects)
+}
+
+/// Checks that each binding names a policy in the same directory, since it may not refer to one in the API.
+fn check_policy_references(all: &[ManifestsOfKind]) -> Result<(), ManifestError> {
+    let policies = all.iter().find(|manifests| manifests.kind.kind.ends_with("AdmissionPolicy"));
+    let bindings = all.iter().find(|manifests| manifests.kind.kind.ends_with("AdmissionPolicyBinding"));
+
+    // The webhook plugins have neither kind.
+    let (Some(policies), Some(bindings)) = (policies, bindings) else { return Ok(()) };
+
+    for (name, binding) in &bindings.objects {
+        let policy = text(binding, "/spec/policyName");
+        if !policies.objects.contains_key(policy) {
+            return Err(ManifestError::MissingPolicy { policy: policy.to_owned(), binding: name.clone() });
+        }
+    }
+    Ok(())
 }
 
 fn add_file(all: &mut [ManifestsOfKind], text: &str) -> Result<(), DocumentError> {

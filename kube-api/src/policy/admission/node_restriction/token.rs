@@ -88,20 +88,28 @@ impl KubeletWriteRequest<'_> {
 
     /// Returns the name of a volume's CSI driver, if it has one.
     async fn csi_driver_name(&self, pod: &Value, volume: &Value) -> Result<Option<String>> {
-        let claim_name = match text(volume, "/persistentVolumeClaim/claimName") {
-            // The claim of a generic ephemeral volume is named after the pod and the volume.
-            "" if volume["ephemeral"].is_object() => {
-                format!("{}-{}", meta(pod, "name"), text(volume, "/name"))
-            }
-            "" => return Ok(csi_source_driver(volume)),
-            name => name.to_owned(),
-        };
+        // An inline volume names its driver itself. For a claim, the bound PersistentVolume does.
+        let Some(claim_name) = claim_name(pod, volume) else { return Ok(csi_source_driver(volume)) };
 
         let claim = self.lookup.get("", "persistentvolumeclaims", self.review.namespace, &claim_name).await?;
         let Some(claim) = claim else { return Ok(None) };
         let volume = self.lookup.get("", "persistentvolumes", "", text(&claim, "/spec/volumeName")).await?;
         Ok(volume.and_then(|volume| csi_source_driver(&volume["spec"])))
     }
+}
+
+/// Returns the name of the PersistentVolumeClaim behind a pod's volume, if it has one.
+fn claim_name(pod: &Value, volume: &Value) -> Option<String> {
+    let name = text(volume, "/persistentVolumeClaim/claimName");
+    if !name.is_empty() {
+        return Some(name.to_owned());
+    }
+
+    // The claim of a generic ephemeral volume is named after the pod and the volume.
+    if volume["ephemeral"].is_object() {
+        return Some(format!("{}-{}", meta(pod, "name"), text(volume, "/name")));
+    }
+    None
 }
 
 /// Returns the driver of the `csi` source in a pod's volume or a PersistentVolume's spec.

@@ -109,12 +109,15 @@ impl Admission for PodSecurity {
         old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        let Some(object) = object else { return Ok(()) };
-        let (pod, is_pod) = match checked_object(review) {
-            Some(CheckedObjectKind::Pod) => (object, true),
-            Some(CheckedObjectKind::Template(pointer)) => (object.at(pointer).unwrap_or_default(), false),
-            Some(CheckedObjectKind::Namespace) | None => return self.validate_labels(review, object, old),
+        let (Some(object), Some(kind)) = (object, checked_object(review)) else { return Ok(()) };
+        let pod = match kind {
+            CheckedObjectKind::Namespace => return self.validate_labels(review, object, old),
+            CheckedObjectKind::Pod => object,
+            CheckedObjectKind::Template(pointer) => object.at(pointer).unwrap_or_default(),
         };
+
+        // `enforce` applies only to pods. A workload's template is only audited and warned about.
+        let is_pod = matches!(kind, CheckedObjectKind::Pod);
         if is_pod && old.is_some_and(|old| !is_significant_update(pod, old)) {
             return Ok(());
         }
@@ -154,11 +157,11 @@ impl Admission for PodSecurity {
         old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<Vec<String>> {
-        if pod_pointer(review).is_some() {
-            Ok(Vec::new())
-        } else {
-            self.existing_pod_warnings(review.kind.level(), object, old, lookup).await
+        // The warnings about a pod or a template have been recorded by `validate`.
+        if !matches!(checked_object(review), Some(CheckedObjectKind::Namespace)) {
+            return Ok(Vec::new());
         }
+        self.existing_pod_warnings(review.kind.level(), object, old, lookup).await
     }
 }
 

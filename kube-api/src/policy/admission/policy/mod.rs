@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use super::AdmissionMetrics;
 use super::expression::{CelInputs, ExpressionError, MatchConditions, environment};
 use super::matching::{AdmissionAttributes, MatchedApiVersion, RequestMatcher};
+use super::metrics::MatchConditionLabels;
 use super::webhook::GROUP;
 use crate::catalog::view::{StaticGroupResource, WatchedObjects};
 use crate::policy::auth::Authorizer;
@@ -175,7 +176,12 @@ impl<R: PolicyRules> CompiledPolicy<R> {
         let started = Instant::now();
         let result =
             self.conditions.all_match(authorizer, attrs.review.user, &self.environment, inputs).await;
-        let labels = [self.name.as_str(), "policy", "validate", attrs.operation.as_str()];
+        let labels = MatchConditionLabels {
+            name: &self.name,
+            kind: "policy",
+            step: "validate",
+            operation: attrs.operation,
+        };
         self.metrics.record_match_conditions(labels, started.elapsed(), &result);
         result
     }

@@ -17,7 +17,7 @@ use super::super::source::{AdmissionSource, SourceFactory};
 use super::super::{Admission, Review};
 use super::action::ValidationAction;
 use super::error::ConfigError;
-use super::validation::{CompiledPolicyValidations, ValidationFailure};
+use super::validation::{CompiledPolicyValidations, FailureCause, ValidationFailure};
 use super::{BoundPolicy, CompiledPolicy, PolicyBinding, VALIDATING, compile_policies, config_error_message};
 use crate::catalog::view::WatchedObjects;
 use crate::policy::auth::Authorizer;
@@ -184,7 +184,7 @@ fn apply_validation_actions(
     elapsed: Duration,
 ) -> Result<()> {
     // `failurePolicy` covers only expressions that could not be evaluated, never those that are false.
-    if failure.error_type.is_some() && policy.ignores_failures {
+    if failure.cause != FailureCause::Violation && policy.ignores_failures {
         record_check(policy, binding, failure, "allow", elapsed);
         return Ok(());
     }
@@ -225,7 +225,7 @@ fn record_check(
     action: &str,
     elapsed: Duration,
 ) {
-    let labels = [policy.name.as_str(), &binding.name, failure.error_type.unwrap_or("no_error"), action];
+    let labels = [policy.name.as_str(), &binding.name, failure.cause.metric_label(), action];
     policy.metrics.checks.total.with_label_values(labels).inc();
     policy.metrics.checks.durations.with_label_values(labels).observe(elapsed.as_secs_f64());
 }

@@ -43,21 +43,42 @@ pub(super) struct ValidationFailure {
     pub(super) message: String,
     /// The `Status` reason, if the validation sets one.
     pub(super) reason: Option<String>,
-    /// The `error_type` metric label, if the validation could not be evaluated.
-    pub(super) error_type: Option<&'static str>,
+    pub(super) cause: FailureCause,
+}
+
+/// The way in which a validation failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum FailureCause {
+    /// The expression was evaluated, and is not true.
+    Violation,
+    CompileError,
+    OutOfBudget,
+    EvaluationError,
 }
 
 impl ValidationFailure {
     /// Creates the failure for an expression that could not be evaluated.
     pub(super) fn from_error(index: Option<usize>, error: &ExpressionError) -> Self {
-        let error_type = match error {
-            ExpressionError::Compile(_) => "compile_error",
-            ExpressionError::OutOfBudget => "out_of_budget",
+        let cause = match error {
+            ExpressionError::Compile(_) => FailureCause::CompileError,
+            ExpressionError::OutOfBudget => FailureCause::OutOfBudget,
             ExpressionError::Evaluation { .. }
             | ExpressionError::AnnotationType { .. }
-            | ExpressionError::Aggregate(_) => "invalid_error",
+            | ExpressionError::Aggregate(_) => FailureCause::EvaluationError,
         };
-        Self { index, message: error.to_string(), reason: None, error_type: Some(error_type) }
+        Self { index, message: error.to_string(), reason: None, cause }
+    }
+}
+
+impl FailureCause {
+    /// Returns the value of the `error_type` metric label.
+    pub(super) fn metric_label(self) -> &'static str {
+        match self {
+            Self::Violation => "no_error",
+            Self::CompileError => "compile_error",
+            Self::OutOfBudget => "out_of_budget",
+            Self::EvaluationError => "invalid_error",
+        }
     }
 }
 
@@ -92,7 +113,7 @@ impl CompiledPolicyValidations {
                         index: Some(index),
                         message,
                         reason,
-                        error_type: None,
+                        cause: FailureCause::Violation,
                     });
                 }
                 Err(error) => failures.push(ValidationFailure::from_error(Some(index), &error)),

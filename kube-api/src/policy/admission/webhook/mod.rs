@@ -25,11 +25,13 @@ use tokio::time::Instant;
 use super::AdmissionMetrics;
 use super::expression::{CelInputs, MatchConditions, environment};
 use super::matching::{AdmissionAttributes, MatchedApiVersion, RequestMatcher};
+use super::metrics::MatchConditionLabels;
 use super::source::{AdmissionSource, SourceFactory};
 use crate::catalog::view::{StaticGroupResource, WatchedObjects};
 use crate::net::outbound::{OutboundClient, OutboundTarget};
 use crate::policy::auth::Authorizer;
 use error::ClientConfigError;
+use review::ReviewVersion;
 
 pub(super) use mutating::MutatingAdmissionWebhookPlugin;
 pub(super) use validating::ValidatingAdmissionWebhookPlugin;
@@ -89,8 +91,8 @@ struct AdmissionWebhook {
     /// Whether `reinvocationPolicy` is `IfNeeded`.
     reinvoke_if_needed: bool,
     timeout: Duration,
-    /// The `AdmissionReview` version sent to the webhook: `v1` or `v1beta1`.
-    review_version: Option<&'static str>,
+    /// The `AdmissionReview` version sent to the webhook. If it accepts no known one, each call fails.
+    review_version: Option<ReviewVersion>,
     metrics: AdmissionMetrics,
     /// An unusable `clientConfig` is kept as its error, which fails each call under the `failurePolicy`.
     client: Result<OutboundClient, ClientConfigError>,
@@ -171,8 +173,12 @@ impl AdmissionWebhook {
         let inputs = CelInputs::new(attrs, &matched).await?;
         let started = Instant::now();
         let result = self.conditions.all_match(authorizer, attrs.review.user, &ENVIRONMENT, &inputs).await;
-        let labels =
-            [self.name.as_str(), "webhook", self.webhook_type.metric_label(), attrs.operation.as_str()];
+        let labels = MatchConditionLabels {
+            name: &self.name,
+            kind: "webhook",
+            step: self.webhook_type.metric_label(),
+            operation: attrs.operation,
+        };
         self.metrics.record_match_conditions(labels, started.elapsed(), &result);
 
         match result {
@@ -192,12 +198,8 @@ impl AdmissionWebhook {
 }
 
 /// Returns the first of a webhook's `admissionReviewVersions` that the server supports.
-fn preferred_review_version(spec: &Value) -> Option<&'static str> {
-    list(spec, "/admissionReviewVersions").iter().find_map(|version| match version.as_str() {
-        Some("v1") => Some("v1"),
-        Some("v1beta1") => Some("v1beta1"),
-        _ => None,
-    })
+fn preferred_review_version(spec: &Value) -> Option<ReviewVersion> {
+    list(spec, "/admissionReviewVersions").iter().filter_map(Value::as_str).find_map(ReviewVersion::parse)
 }
 
 /// Whether the request writes admission configuration, which is exempt from the webhooks and policies in the API.

@@ -29,9 +29,34 @@ pub(super) struct AdmissionResponse {
     pub(super) annotations: Vec<(String, String)>,
 }
 
+/// A version of `AdmissionReview` that the server can send.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReviewVersion {
+    V1,
+    V1Beta1,
+}
+
+impl ReviewVersion {
+    /// Parses an entry of `admissionReviewVersions`.
+    pub(super) fn parse(name: &str) -> Option<Self> {
+        match name {
+            "v1" => Some(Self::V1),
+            "v1beta1" => Some(Self::V1Beta1),
+            _ => None,
+        }
+    }
+
+    fn api_version(self) -> &'static str {
+        match self {
+            Self::V1 => "admission.k8s.io/v1",
+            Self::V1Beta1 => "admission.k8s.io/v1beta1",
+        }
+    }
+}
+
 /// Builds the `AdmissionReview` for a request.
 pub(super) fn build_request(
-    version: &str,
+    version: ReviewVersion,
     uid: &str,
     mut request: Value,
     object: Value,
@@ -40,12 +65,12 @@ pub(super) fn build_request(
     request["uid"] = uid.into();
     request["object"] = object;
     request["oldObject"] = old;
-    json!({"kind": "AdmissionReview", "apiVersion": format!("admission.k8s.io/{version}"), "request": request})
+    json!({"kind": "AdmissionReview", "apiVersion": version.api_version(), "request": request})
 }
 
 /// Parses and validates a webhook's response. Errors use upstream's messages.
 pub(super) fn parse_response(
-    version: &str,
+    version: ReviewVersion,
     uid: &str,
     webhook_type: WebhookType,
     body: &[u8],
@@ -57,7 +82,7 @@ pub(super) fn parse_response(
     }
 
     // A `v1beta1` response need not repeat the UID and the kind, nor name its patch type.
-    let is_v1 = version == "v1";
+    let is_v1 = version == ReviewVersion::V1;
     if is_v1 {
         check_uid_and_kind(&review, uid)?;
         check_patch_fields(response, webhook_type)?;
@@ -169,7 +194,7 @@ mod tests {
     fn parse(webhook_type: WebhookType, response: Value) -> Result<bool, String> {
         let review =
             json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response});
-        parse_response("v1", "u", webhook_type, review.to_string().as_bytes())
+        parse_response(ReviewVersion::V1, "u", webhook_type, review.to_string().as_bytes())
             .map(|answer| answer.allowed)
             .map_err(|error| error.to_string())
     }
@@ -210,7 +235,7 @@ mod tests {
             assert_eq!(parse(webhook_type, response).unwrap_err(), reason);
         }
         assert!(
-            parse_response("v1", "u", Mutating, br#"{"response": {"uid": "u"}}"#)
+            parse_response(ReviewVersion::V1, "u", Mutating, br#"{"response": {"uid": "u"}}"#)
                 .unwrap_err()
                 .to_string()
                 .starts_with("expected webhook response of")

@@ -172,14 +172,15 @@ fn tidy(names: &LogBackupNaming, config: &LogConfig, now: Timestamp) -> io::Resu
     let default = Retention { max_backups: versioned.max_backups, max_age_days: versioned.max_age_days };
 
     let backups = names.list()?;
-    let spared_until = match backups.first() {
-        Some((newest, _)) if versioned.limits_retention() => names.spared_until(*newest),
-        _ => Timestamp::MAX,
-    };
+    let Some(&(newest, _)) = backups.first() else { return Ok(()) };
+
+    // Unlike configured limits, the default ones never delete a file that was rotated before they took effect.
+    let defaults_since = if versioned.limits_retention() { Some(names.spared_until(newest)) } else { None };
 
     for (index, (time, path)) in backups.into_iter().enumerate() {
         let age = now.duration_since(time);
-        if configured.is_exceeded(index, age) || (time > spared_until && default.is_exceeded(index, age)) {
+        let defaults_apply = defaults_since.is_some_and(|since| time > since);
+        if configured.is_exceeded(index, age) || (defaults_apply && default.is_exceeded(index, age)) {
             fs::remove_file(&path)?;
         } else if config.compress && path.extension().is_none_or(|extension| extension != "gz") {
             compress(&path)?;
@@ -192,7 +193,7 @@ fn compress(path: &Path) -> io::Result<()> {
     let mut gz_path = path.as_os_str().to_owned();
     gz_path.push(".gz");
     let file = File::options().create(true).truncate(true).write(true).mode(0o600).open(&gz_path)?;
-    let mut encoder = GzEncoder::new(file, Compression::new(1));
+    let mut encoder = GzEncoder::new(file, Compression::fast());
     io::copy(&mut File::open(path)?, &mut encoder)?;
     encoder.finish()?.sync_all()?;
     fs::remove_file(path)

@@ -9,7 +9,9 @@ use kube_api_schema::object::{meta, text};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{AuthenticatedToken, ServiceAccountAuthenticator, bound, service_account_user};
+use super::{
+    AccountTokenError, AuthenticatedToken, ServiceAccountAuthenticator, bound, service_account_user,
+};
 use crate::policy::auth::bearer::secret_data;
 use crate::policy::auth::{AuthnStorage, TokenOwner};
 
@@ -38,15 +40,12 @@ impl ServiceAccountAuthenticator {
         token: &str,
         audiences: &[String],
         objects: &dyn AuthnStorage,
-    ) -> Result<Result<Option<AuthenticatedToken>, TokenError>> {
-        let claims: LegacyTokenClaims = match signed.claims() {
-            Ok(claims) => claims,
-            Err(error) => return Ok(Err(error)),
-        };
+    ) -> Result<AuthenticatedToken, AccountTokenError> {
+        let claims: LegacyTokenClaims = signed.claims()?;
         let valid_audiences: Vec<String> =
             audiences.iter().filter(|audience| self.audiences.contains(audience)).cloned().collect();
         if valid_audiences.is_empty() {
-            return Ok(Err(TokenError::Audience));
+            return Err(TokenError::Audience.into());
         }
 
         // A missing Secret becomes `null`, which holds no token.
@@ -60,7 +59,7 @@ impl ServiceAccountAuthenticator {
         };
         // The token is already verified as signed by a trusted key, so this comparison need not be constant-time.
         if stored_token.as_deref() != Some(token) || !bound::bound_objects_exist(&bound, objects).await? {
-            return Ok(Err(TokenError::Bound));
+            return Err(TokenError::Bound.into());
         }
 
         // The use of a token is recorded even if the legacy token cleaner has invalidated it.
@@ -72,13 +71,13 @@ impl ServiceAccountAuthenticator {
             );
         }
         if !text(&secret, INVALID_SINCE).is_empty() {
-            return Ok(Err(TokenError::Bound));
+            return Err(TokenError::Bound.into());
         }
 
         let owner = TokenOwner::new(service_account_user(&bound.namespace, &bound.serviceaccount))
             .with_audiences(valid_audiences);
         let annotation = ("authentication.k8s.io/legacy-token".to_owned(), owner.user.name.clone());
-        Ok(Ok(Some(AuthenticatedToken { owner, audit_annotations: BTreeMap::from([annotation]) })))
+        Ok(AuthenticatedToken { owner, audit_annotations: BTreeMap::from([annotation]) })
     }
 }
 

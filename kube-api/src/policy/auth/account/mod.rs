@@ -47,6 +47,17 @@ pub(crate) struct AuthenticatedToken {
     pub(crate) audit_annotations: BTreeMap<String, String>,
 }
 
+/// The reason why a service account token does not authenticate.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AccountTokenError {
+    /// The token is invalid.
+    #[error(transparent)]
+    Rejected(#[from] TokenError),
+    /// The objects that the token is bound to could not be read, so its validity is unknown.
+    #[error(transparent)]
+    Storage(#[from] Error),
+}
+
 impl From<TokenOwner> for AuthenticatedToken {
     fn from(owner: TokenOwner) -> Self {
         Self { owner, audit_annotations: BTreeMap::new() }
@@ -157,35 +168,29 @@ impl ServiceAccountAuthenticator {
         token: &str,
         audiences: &[String],
         objects: &dyn AuthnStorage,
-    ) -> Result<Result<Option<AuthenticatedToken>, TokenError>> {
-        let Ok(signed) = UnverifiedToken::parse(token) else { return Ok(Ok(None)) };
+    ) -> Result<Option<AuthenticatedToken>, AccountTokenError> {
+        let Ok(signed) = UnverifiedToken::parse(token) else { return Ok(None) };
         let issuer = signed.issuer();
         let is_legacy = issuer == legacy::ISSUER;
         if !is_legacy && !self.issuers.contains(&issuer) {
-            return Ok(Ok(None));
+            return Ok(None);
         }
         if !self.has_valid_signature(token, &signed).await {
-            return Ok(Err(TokenError::Signature));
+            return Err(TokenError::Signature.into());
         }
         if is_legacy {
-            return self.authenticate_legacy(&signed, token, audiences, objects).await;
+            return self.authenticate_legacy(&signed, token, audiences, objects).await.map(Some);
         }
 
         let now = objects.config.clock.now().as_second();
-        let claims: Claims = match signed.claims() {
-            Ok(claims) => claims,
-            Err(error) => return Ok(Err(error)),
-        };
-        let valid_audiences = match self.validate_claims(&claims, audiences, now) {
-            Ok(audiences) => audiences,
-            Err(error) => return Ok(Err(error)),
-        };
+        let claims: Claims = signed.claims()?;
+        let valid_audiences = self.validate_claims(&claims, audiences, now)?;
         if !bound::bound_objects_exist(&claims.kubernetes, objects).await? {
-            return Ok(Err(TokenError::Bound));
+            return Err(TokenError::Bound.into());
         }
 
         let owner = TokenOwner::new(user_from_claims(&claims)).with_audiences(valid_audiences);
-        Ok(Ok(Some(AuthenticatedToken { owner, audit_annotations: stale_token_annotations(&claims, now) })))
+        Ok(Some(AuthenticatedToken { owner, audit_annotations: stale_token_annotations(&claims, now) }))
     }
 
     /// Validates a token's lifetime, and returns the requested audiences that it is valid for.

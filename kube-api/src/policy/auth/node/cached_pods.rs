@@ -18,14 +18,25 @@ pub(super) struct CachedPods {
 impl CachedPods {
     /// Returns true only if a pod of `node` grants access to `object`. Indirect references are not found.
     pub(super) fn has_path(&self, node: &str, object: &NodeGraphVertex) -> bool {
+        /// The limit with which the cache lists all matching objects.
+        const NO_LIMIT: usize = 0;
+
+        // A pod references only objects in its own namespace.
+        let filter = self.filter_for(node, &object.namespace);
+        self.cache.list(&filter, NO_LIMIT).entries.iter().any(|pod| grants(pod, node, object))
+    }
+
+    /// Narrows the filter of all scheduled pods to those of one node in one namespace.
+    fn filter_for(&self, node: &str, namespace: &str) -> ObjectFilter {
         let mut filter = self.scheduled.clone();
-        filter.prefix = [&filter.prefix[..], object.namespace.as_bytes(), b"/"].concat().into();
+        filter.prefix = [&filter.prefix[..], namespace.as_bytes(), b"/"].concat().into();
+
+        // The only requirement, `spec.nodeName!=`, becomes `spec.nodeName=NODE`.
         for requirement in &mut filter.fields.requirements {
             requirement.equal = true;
             requirement.value = node.to_owned();
         }
-
-        self.cache.list(&filter, 0).entries.iter().any(|pod| grants(pod, node, object))
+        filter
     }
 }
 

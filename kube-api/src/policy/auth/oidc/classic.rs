@@ -65,11 +65,7 @@ impl ClassicProvider {
         if let Some(unknown) = unknown {
             return Err(ConfigurationError::Shape(format!("oidc: unsupported signing alg: {unknown:?}")));
         }
-        let username_prefix = match (self.username_prefix.as_str(), self.username_claim.as_str()) {
-            ("-", _) | ("", "email") => String::new(),
-            ("", _) => format!("{}#", self.issuer_url),
-            (prefix, _) => prefix.to_owned(),
-        };
+        let username_prefix = self.effective_username_prefix();
 
         // The flags become a configuration file with one provider, so that both share their validation.
         let required = self.required_claims.into_iter().map(|(claim, required_value)| ClaimValidationRule {
@@ -95,6 +91,21 @@ impl ClassicProvider {
 
         let file = AuthenticationConfigFile { jwt: vec![jwt], anonymous: None };
         OidcUsers::new(file, own, &self.signing_algorithms, clock)
+    }
+
+    fn effective_username_prefix(&self) -> String {
+        /// The value of `--oidc-username-prefix` that turns the prefix off. An empty one selects the default.
+        const NO_PREFIX: &str = "-";
+
+        if self.username_prefix == NO_PREFIX {
+            return String::new();
+        }
+        if !self.username_prefix.is_empty() {
+            return self.username_prefix.clone();
+        }
+
+        // By default, every name but an email address is qualified by its issuer.
+        if self.username_claim == "email" { String::new() } else { format!("{}#", self.issuer_url) }
     }
 }
 

@@ -51,10 +51,23 @@ pub(super) struct RemoteKeySet {
 #[derive(Debug, Clone, Default)]
 struct CachedKeys {
     keys: Arc<[PublicKey]>,
+    /// The time at which `keys` were fetched, unless no fetch has succeeded yet.
     fetched_at: Option<Instant>,
-    /// The time of the last fetch attempt, and its error if it failed.
-    last_attempt: Option<Instant>,
-    last_error: Option<Arc<FetchError>>,
+    last_attempt: LastAttempt,
+}
+
+/// The most recent attempt to fetch the keys.
+#[derive(Debug, Clone, Default)]
+enum LastAttempt {
+    #[default]
+    Never,
+    Succeeded {
+        at: Instant,
+    },
+    Failed {
+        at: Instant,
+        error: Arc<FetchError>,
+    },
 }
 
 impl CachedKeys {
@@ -66,8 +79,17 @@ impl CachedKeys {
         self.fetched_at.is_some_and(|fetched| fetched.elapsed() < KEY_TTL)
     }
 
+    fn is_provider_down(&self) -> bool {
+        matches!(self.last_attempt, LastAttempt::Failed { .. })
+    }
+
     fn can_refresh(&self) -> bool {
-        self.last_attempt.is_none_or(|last_attempt| last_attempt.elapsed() >= MIN_REFRESH_INTERVAL)
+        match &self.last_attempt {
+            LastAttempt::Never => true,
+            LastAttempt::Succeeded { at } | LastAttempt::Failed { at, .. } => {
+                at.elapsed() >= MIN_REFRESH_INTERVAL
+            }
+        }
     }
 }
 
@@ -94,7 +116,7 @@ impl RemoteKeySet {
     pub(super) async fn verify(self: &Arc<Self>, signed: &UnverifiedToken<'_>) -> Result<(), TokenError> {
         // Stale keys are used without waiting for a fetch only if the provider is known to be down.
         let mut cached = self.cached();
-        if (cached.is_fresh() || cached.last_error.is_some()) && cached.verify(signed) {
+        if (cached.is_fresh() || cached.is_provider_down()) && cached.verify(signed) {
             if !cached.is_fresh() && cached.can_refresh() {
                 self.refresh_in_background();
             }
@@ -111,9 +133,9 @@ impl RemoteKeySet {
         if cached.verify(signed) {
             return Ok(());
         }
-        match cached.last_error {
-            Some(error) => Err(TokenError::Unavailable(error.to_string())),
-            None => Err(TokenError::Signature),
+        match cached.last_attempt {
+            LastAttempt::Failed { error, .. } => Err(TokenError::Unavailable(error.to_string())),
+            LastAttempt::Never | LastAttempt::Succeeded { .. } => Err(TokenError::Signature),
         }
     }
 
@@ -134,18 +156,20 @@ impl RemoteKeySet {
 
     async fn refresh(&self, before: CachedKeys) -> CachedKeys {
         let fetched = self.fetch().await;
-        let last_attempt = Some(Instant::now());
+        let at = Instant::now();
         self.metrics.record_fetch(&fetched);
 
         let cached = match fetched {
-            Ok(keys) => CachedKeys { keys, fetched_at: last_attempt, last_attempt, last_error: None },
+            Ok(keys) => {
+                CachedKeys { keys, fetched_at: Some(at), last_attempt: LastAttempt::Succeeded { at } }
+            }
             Err(error) => {
                 tracing::warn!(
                     issuer = self.issuer,
                     reason = %error,
                     "failed to fetch OIDC provider keys, keeping any previous ones"
                 );
-                CachedKeys { last_attempt, last_error: Some(Arc::new(error)), ..before }
+                CachedKeys { last_attempt: LastAttempt::Failed { at, error: Arc::new(error) }, ..before }
             }
         };
         self.cached.lock().clone_from(&cached);

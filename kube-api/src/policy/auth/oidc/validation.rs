@@ -123,8 +123,12 @@ fn validate_issuer(
 }
 
 fn validate_egress(name: &str, path: &str, errors: &mut FieldErrors) {
+    // The field is optional.
+    if name.is_empty() {
+        return;
+    }
+
     let detail = match EgressType::parse(name) {
-        None if name.is_empty() => return,
         None | Some(EgressType::Etcd) => "egress selector must be either controlplane or cluster",
         Some(network) if network.is_configured() => return,
         Some(_) => "the egress selector configuration has no such selection",
@@ -170,11 +174,17 @@ fn validate_audiences(issuer: &JwtIssuerConfig, path: &str, errors: &mut FieldEr
         require_unique(&mut seen, audience, &path, errors);
     }
 
+    // `MatchAny` is the only policy, and may be left out only if there is a single audience.
     let policy = issuer.audience_match_policy.as_str();
-    let detail = match (audiences.len(), policy) {
-        (_, "MatchAny") | (1, "") => return,
-        (1, _) => "audienceMatchPolicy must be empty or MatchAny for single audience",
-        _ => "audienceMatchPolicy must be MatchAny for multiple audiences",
+    let is_single = audiences.len() == 1;
+    if policy == "MatchAny" || (is_single && policy.is_empty()) {
+        return;
+    }
+
+    let detail = if is_single {
+        "audienceMatchPolicy must be empty or MatchAny for single audience"
+    } else {
+        "audienceMatchPolicy must be MatchAny for multiple audiences"
     };
     errors.push(FieldError::invalid(format!("{path}.audienceMatchPolicy"), policy, detail));
 }

@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 
+use kube_api_schema::object::meta;
 use kube_api_values::selector::LabelSelector;
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -41,9 +42,7 @@ struct AggregationRule {
 
 /// Returns the aggregated ClusterRoles whose rules need an update. Aggregated roles may select each other.
 pub(crate) fn pending_aggregations<'o>(roles: impl Iterator<Item = &'o Value>) -> Vec<AggregatedRoleUpdate> {
-    // An undecodable role is left out, so that it does not block the aggregation of all others.
-    let mut roles: Vec<ClusterRoleFields> =
-        roles.filter_map(|role| ClusterRoleFields::deserialize(role).ok()).collect();
+    let mut roles = decode_roles(roles);
     // A fixed order of the roles gives a fixed order of rules, so an unchanged role needs no update.
     roles.sort_by(|a, b| a.metadata.name.cmp(&b.metadata.name));
 
@@ -76,6 +75,21 @@ pub(crate) fn pending_aggregations<'o>(roles: impl Iterator<Item = &'o Value>) -
         .collect()
 }
 
+/// Decodes ClusterRoles. An undecodable one is left out, so that it does not block the aggregation of all others.
+fn decode_roles<'o>(roles: impl Iterator<Item = &'o Value>) -> Vec<ClusterRoleFields> {
+    let mut decoded = Vec::new();
+    for role in roles {
+        match ClusterRoleFields::deserialize(role) {
+            Ok(fields) => decoded.push(fields),
+            Err(error) => {
+                let name = meta(role, "name");
+                tracing::debug!(name, %error, "leaving an undecodable ClusterRole out of aggregation");
+            }
+        }
+    }
+    decoded
+}
+
 /// An aggregated role and the roles that it selects, as indices into the list of all roles.
 struct Aggregation {
     target: usize,
@@ -89,7 +103,14 @@ impl Aggregation {
 
         let mut sources = Vec::new();
         for selector in &rule.cluster_role_selectors {
-            let selector = LabelSelector::from_object(selector).ok()?;
+            let selector = match LabelSelector::from_object(selector) {
+                Ok(selector) => selector,
+                Err(error) => {
+                    let name = roles[target].metadata.name.as_str();
+                    tracing::debug!(name, %error, "not aggregating a ClusterRole with an invalid selector");
+                    return None;
+                }
+            };
             for (index, role) in roles.iter().enumerate() {
                 let labels = role.metadata.labels.as_ref();
                 if index != target && selector.matches(|key| labels?.get(key)?.as_str()) {

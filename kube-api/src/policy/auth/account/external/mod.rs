@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use backon::{ConstantBuilder, Retryable};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kube_api_pki::token::{Claims, PublicKey, UnverifiedToken};
@@ -148,28 +149,25 @@ impl ExternalSigner {
 
 async fn wait_for_max_lifetime(client: &SignerClient) -> Result<i64, GrpcError> {
     let deadline = Instant::now() + STARTUP_TIMEOUT;
-    loop {
-        match client.max_lifetime_seconds().await {
-            Err(error) if Instant::now() < deadline => {
-                tracing::debug!(%error, "waiting for the external token signer");
-                tokio::time::sleep(STARTUP_RETRY_INTERVAL).await;
-            }
-            result => return result,
-        }
-    }
+    (|| client.max_lifetime_seconds())
+        .retry(startup_backoff())
+        .when(|_| Instant::now() < deadline)
+        .notify(|error, _| tracing::debug!(%error, "waiting for the external token signer"))
+        .await
 }
 
 async fn wait_for_keys(signer: &ExternalSigner) -> Result<(), SignerError> {
     let deadline = Instant::now() + STARTUP_TIMEOUT;
-    loop {
-        match signer.fetch_keys().await {
-            Err(error) if error.is_transient() && Instant::now() < deadline => {
-                tracing::debug!(%error, "waiting for the external token signer's keys");
-                tokio::time::sleep(STARTUP_RETRY_INTERVAL).await;
-            }
-            result => return result,
-        }
-    }
+    (|| signer.fetch_keys())
+        .retry(startup_backoff())
+        .when(|error: &SignerError| error.is_transient() && Instant::now() < deadline)
+        .notify(|error, _| tracing::debug!(%error, "waiting for the external token signer's keys"))
+        .await
+}
+
+/// Returns the backoff of the calls at startup, which a deadline ends rather than a number of attempts.
+fn startup_backoff() -> ConstantBuilder {
+    ConstantBuilder::new().with_delay(STARTUP_RETRY_INTERVAL).without_max_times()
 }
 
 async fn refresh_loop(signer: Weak<ExternalSigner>) {
