@@ -6,13 +6,11 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use super::invalid;
-use crate::{
-    Capacity, Result,
-    host::{cpu_set::format_list, topology::Topology},
-};
+use crate::{Capacity, Result, host::topology::Topology};
+
+const DEFAULT_MAX_NUMA_NODES: usize = 8;
 
 /// How a node divides its CPUs and memory among containers. Start from the default, in which all containers
 /// share both and none swaps.
@@ -163,7 +161,7 @@ impl Default for ResourcePolicies {
             topology_manager: TopologyManagerPolicy::None,
             topology_scope: TopologyManagerScope::Container,
             prefer_closest_numa_nodes: false,
-            max_numa_nodes: 8,
+            max_numa_nodes: DEFAULT_MAX_NUMA_NODES,
             swap: SwapBehavior::NoSwap,
             fail_swap_on: false,
             memory_reservation: MemoryReservationPolicy::None,
@@ -185,18 +183,6 @@ impl ResourcePolicies {
 
     pub(crate) fn aligns(&self) -> bool {
         self.topology_manager != TopologyManagerPolicy::None
-    }
-
-    /// Adds the policies to a `KubeletConfiguration`.
-    pub(crate) fn write_fields(&self, document: &mut Value) {
-        document["cpuManagerPolicy"] = json!(self.cpu_manager);
-        document["reservedSystemCPUs"] = json!(format_list(&self.reserved_cpus));
-        document["memoryManagerPolicy"] = json!(self.memory_manager);
-        document["topologyManagerPolicy"] = json!(self.topology_manager);
-        document["topologyManagerScope"] = json!(self.topology_scope);
-        document["memorySwap"] = json!({"swapBehavior": self.swap});
-        document["failSwapOn"] = json!(self.fail_swap_on);
-        document["memoryReservationPolicy"] = json!(self.memory_reservation);
     }
 
     /// Checks what does not depend on the machine.
@@ -222,7 +208,8 @@ impl ResourcePolicies {
         if self.pins_memory() && self.reserved_memory.values().all(|bytes| *bytes <= 0) {
             return invalid("memoryManagerPolicy: Static needs reservedMemory");
         }
-        if self.max_numa_nodes < 8 {
+        // The option can only raise the limit.
+        if self.max_numa_nodes < DEFAULT_MAX_NUMA_NODES {
             return invalid("topologyManagerPolicyOptions: max-allowable-numa-nodes must be at least 8");
         }
         Ok(())

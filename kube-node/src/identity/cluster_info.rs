@@ -139,13 +139,21 @@ fn first_certificate(pem: &str) -> &str {
     }
 }
 
+#[derive(serde::Deserialize)]
+struct JwsHeader {
+    #[serde(rename = "alg")]
+    algorithm: String,
+    #[serde(rename = "kid")]
+    key_id: String,
+}
+
 /// Verifies a JSON Web Signature with detached content (RFC 7515, appendix F).
 fn has_valid_signature(content: &str, signature: &str, token: &BootstrapToken) -> bool {
     let Some((encoded_header, encoded_tag)) = signature.split_once("..") else { return false };
 
     let Ok(header) = URL_SAFE_NO_PAD.decode(encoded_header) else { return false };
-    let Ok(header) = serde_json::from_slice::<Value>(&header) else { return false };
-    if header["alg"] != "HS256" || header["kid"] != token.id() {
+    let Ok(header) = serde_json::from_slice::<JwsHeader>(&header) else { return false };
+    if header.algorithm != "HS256" || header.key_id != token.id() {
         return false;
     }
 

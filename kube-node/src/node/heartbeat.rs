@@ -45,6 +45,8 @@ use crate::{
 const WATCH_LAG_TOLERANCE: Duration = Duration::from_secs(1);
 /// The interval between status checks until the node is ready for the first time.
 const STARTUP_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// How often a failed status update is retried within one [`Config::status_check`] interval.
+const RETRIES_PER_CHECK_INTERVAL: u32 = 10;
 
 /// Maintains the Node object: registration, status updates and Lease renewal.
 pub(crate) struct NodeStatusUpdater {
@@ -91,6 +93,14 @@ enum PreviousStatus {
     Cached(ReportedStatus),
     /// A status that has just been read from the API server.
     Fetched(ReportedStatus),
+}
+
+impl PreviousStatus {
+    fn into_inner(self) -> ReportedStatus {
+        match self {
+            Self::Cached(status) | Self::Fetched(status) => status,
+        }
+    }
 }
 
 fn send_if_changed<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
@@ -203,7 +213,7 @@ impl NodeStatusUpdater {
                 // The failed update may have been stored after all, so retry soon and start by reading the Node.
                 Err(_) => {
                     reported = None;
-                    wait = wait.min(self.config.status_check / 10);
+                    wait = wait.min(self.config.status_check / RETRIES_PER_CHECK_INTERVAL);
                 }
             }
 
@@ -234,13 +244,12 @@ impl NodeStatusUpdater {
         watched: Option<NodeDigest>,
         last_report: &mut Instant,
     ) -> Result<bool> {
-        let (ReportedStatus { status: old, digest }, is_due) = match self
-            .previous_status(reported.take(), watched)
-            .await?
-        {
-            PreviousStatus::Cached(cached) => (cached, last_report.elapsed() >= self.config.status_report),
-            PreviousStatus::Fetched(fetched) => (fetched, true),
-        };
+        let previous = self.previous_status(reported.take(), watched).await?;
+
+        // The API server is asked for its version only together with another request about the Node.
+        let should_ask_version = matches!(previous, PreviousStatus::Fetched(_))
+            || last_report.elapsed() >= self.config.status_report;
+        let ReportedStatus { status: old, digest } = previous.into_inner();
 
         // Read the generation before listing the volumes, so that one that comes into use meanwhile does not
         // count as reported. If the listing fails, none does.
@@ -252,12 +261,11 @@ impl NodeStatusUpdater {
         HostMemory::read(&self.config).apply_to_status(&mut status);
         cloud::keep_addresses(&self.config, &old, &mut status);
 
-        // The API server is asked for its version only when a report is due anyway.
         if self.config.version.is_none()
             && let Some(info) = &mut status.node_info
         {
             info.kubelet_version = match &old.node_info {
-                Some(previous) if !is_due => previous.kubelet_version.clone(),
+                Some(old_info) if !should_ask_version => old_info.kubelet_version.clone(),
                 _ => self.follow_server_version().await?,
             };
         }
@@ -334,6 +342,7 @@ impl NodeStatusUpdater {
         Ok(version.git_version)
     }
 
+    /// Fails a call that takes longer than the interval between Lease renewals.
     async fn with_timeout<T, E: Into<crate::Error>>(
         &self,
         call: impl Future<Output = std::result::Result<T, E>>,
@@ -386,6 +395,8 @@ impl NodeStatusUpdater {
         let source = Source::all::<Node>(self.client.clone(), seed_for(&self.config.node_name));
         let mut events =
             source.fields(format!("metadata.name={}", self.config.node_name)).events(decode::<Node>);
+
+        // Whether a relist has begun that has not yet delivered the Node, although it existed before.
         let mut is_missing = false;
         let mut is_cordoned = false;
         while let Some(event) = events.next().await {

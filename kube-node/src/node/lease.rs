@@ -23,6 +23,13 @@ impl NodeStatusUpdater {
     /// marked unreachable and its watches may be dead.
     pub(super) async fn run_lease_loop(&self, node_uid: watch::Receiver<Option<String>>) {
         let period = self.config.lease_renew;
+        // Without a timeout, TCP's backoff would delay retransmitting a lost request by as long as the outage has
+        // already lasted.
+        let request_timeout = period / 2;
+        let retry_delay = period / 10;
+        // A longer gap between two renewals means that at least one was missed.
+        let outage_threshold = period * 2;
+
         let mut owner = None::<OwnerReference>;
         let mut renewed_at = None::<Instant>;
         let mut outage = Outage::default();
@@ -36,17 +43,15 @@ impl NodeStatusUpdater {
                 owner = None;
             }
 
-            // Time out the Lease renewal, because TCP's backoff would delay retransmitting a lost request by
-            // as long as the outage has already lasted.
-            let result = timeout(period / 2, self.renew_lease(&mut owner)).await;
+            let result = timeout(request_timeout, self.renew_lease(&mut owner)).await;
             let result = result.unwrap_or_else(|_| Err(timeout_error()));
             outage::record(&mut outage, "renew the node's Lease", &result);
             if result.is_err() {
-                sleep(period / 10).await;
+                sleep(retry_delay).await;
                 continue;
             }
 
-            if renewed_at.is_some_and(|previous| previous.elapsed() > period * 2) {
+            if renewed_at.is_some_and(|previous| previous.elapsed() > outage_threshold) {
                 tracing::debug!("the Lease was renewed after an outage");
                 self.reconnected.send_replace(());
             }

@@ -228,7 +228,8 @@ pub(crate) fn desired_state(input: &PodSyncInput<'_>, deleted_at: Option<Timesta
     }
 
     if let Some(deletion) = &meta.deletion_timestamp {
-        // The `deletionTimestamp` is the time of the delete request plus the grace period.
+        // The `deletionTimestamp` is the time of the delete request plus the grace period, by the API server's
+        // clock. Whatever the node's clock says, the pod gets the minimum and no more than its grace period.
         let earliest = input.now + SignedDuration::from_secs(MIN_GRACE_SECONDS);
         let latest = input.now + grace_duration(deletion_grace.unwrap_or(pod_grace));
         let mut deadline = deletion.0.max(earliest).min(latest);
@@ -314,8 +315,9 @@ fn plan_running(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
     restart::stop_ephemeral_with_last_app(input, plan);
     restart::stop_for_restart(input, plan);
 
-    let has_resources = plan_resize(input, plan);
-    if has_resources {
+    // Containers wait for the pod's cgroup, which must cover their limits, unless resizing it has failed.
+    let is_resizing = plan_resize(input, plan);
+    if !is_resizing || input.state.resize.error.is_some() {
         let is_initialized = start::init_containers(input, plan, &sandbox.id);
         if is_initialized {
             start::app_containers(input, plan, &sandbox.id);
@@ -397,17 +399,17 @@ fn create_sandbox(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
 }
 
 /// Resizes running containers in place, once those that restart for the resize have exited. Returns whether
-/// containers may start: they wait for the pod's cgroup, which must cover their limits, unless resizing fails.
+/// anything remains to be resized.
 fn plan_resize(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) -> bool {
     let changes = resize::in_place_resizes(input);
     if changes.is_empty() && !resize::pod_level_differs(input) {
-        return true;
+        return false;
     }
 
     if !resize::awaits_restart(input) {
         push_unless_busy(input, plan, PodOperationKey::Resize, PodAction::Resize(changes));
     }
-    input.state.resize.error.is_some()
+    true
 }
 
 fn push_unless_busy(

@@ -73,9 +73,14 @@ async fn rotate_oversized_logs(runtime: &dyn Runtime, clock: Clock, config: &Con
         containers
     });
 
+    let oversized = oversized.await.unwrap_or_else(|error| {
+        tracing::warn!(%error, "failed to measure the container logs, retrying later");
+        Vec::new()
+    });
+
     let retention = Retention { max_files: config.container_log_max_files, max_size };
     let mut has_rotated = false;
-    for container in oversized.await.unwrap_or_default() {
+    for container in oversized {
         let path = container.log_path.as_path();
         match rotate_log(path, clock.now(), retention, runtime.reopen_log(&container.id)).await {
             Ok(()) => has_rotated = true,

@@ -34,7 +34,14 @@ impl PodRegistry {
     /// Stores a pod, and notifies the watchers if it has changed.
     pub(crate) fn publish(&self, pod: &Pod) {
         let Some(uid) = pod.metadata.uid.as_deref() else { return };
-        let Some(encoded) = self.encode(pod) else { return };
+        let encoded = match self.encode(pod) {
+            Ok(encoded) => encoded,
+            Err(error) => {
+                tracing::debug!(uid, %error, "failed to encode a pod, so the Pods API misses this update");
+                return;
+            }
+        };
+
         let mut pods = self.pods.lock();
         let kind = match pods.insert(PodUid::from(uid), encoded.clone()) {
             None => EventType::Added,
@@ -67,12 +74,25 @@ impl PodRegistry {
     }
 
     /// Encodes a pod as a bare `v1.Pod` message.
-    fn encode(&self, pod: &Pod) -> Option<Bytes> {
-        let json = serde_json::to_value(pod).ok()?;
-        let encoded = (self.encoder)(&json)?;
+    fn encode(&self, pod: &Pod) -> Result<Bytes, EncodeError> {
+        let json = serde_json::to_value(pod)?;
+        let encoded = (self.encoder)(&json).ok_or(EncodeError::Refused)?;
 
         // The encoder writes the API server's format, which wraps the message in a magic number and an envelope.
-        let envelope = Envelope::decode(encoded.strip_prefix(b"k8s\0")?).ok()?;
-        Some(envelope.raw)
+        let envelope = encoded.strip_prefix(b"k8s\0").ok_or(EncodeError::NoMagicNumber)?;
+        Ok(Envelope::decode(envelope)?.raw)
     }
+}
+
+/// The reason why a pod has no protobuf encoding.
+#[derive(Debug, thiserror::Error)]
+enum EncodeError {
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("the encoder has refused the pod")]
+    Refused,
+    #[error("the encoder's output lacks the magic number")]
+    NoMagicNumber,
+    #[error(transparent)]
+    Envelope(#[from] prost::DecodeError),
 }

@@ -4,8 +4,8 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::{BufMut, Bytes, BytesMut};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ListMeta, StatusCause, StatusDetails};
+use serde::{Deserialize, Serialize};
 use tokio_tungstenite::tungstenite::Message;
 
 use super::upgrade::Subprotocol;
@@ -22,9 +22,6 @@ const CLOSE: u8 = 255;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ChannelProtocol {
     name: &'static str,
-    /// The protocol version. Before v4, a failure is reported as plain text and success is not reported. From
-    /// v5, a message on channel 255 closes the channel it names, without which a command never sees EOF on
-    /// stdin.
     version: u8,
     is_text: bool,
 }
@@ -54,6 +51,18 @@ impl ChannelProtocol {
 
     pub(super) fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|protocol| protocol.name == name)
+    }
+
+    /// Returns whether a session ends with a `Status`. Otherwise a failure is reported as plain text, and success
+    /// is not reported.
+    fn has_json_status(self) -> bool {
+        self.version >= 4
+    }
+
+    /// Returns whether a message on [`CLOSE`] closes the channel that it names. Without that, a command never sees
+    /// EOF on stdin.
+    fn can_close_channels(self) -> bool {
+        self.version >= 5
     }
 
     /// Encodes a channel number and its payload as a WebSocket message for the client.
@@ -99,7 +108,9 @@ impl ExecClientMessage {
         match protocol.decode(message) {
             Some((STDIN, data)) => Self::Stdin(data),
             Some((RESIZE, data)) => parse_terminal_size(&data).map_or(Self::Ignored, Self::Resize),
-            Some((CLOSE, data)) if protocol.version >= 5 && data.first() == Some(&STDIN) => Self::StdinEof,
+            Some((CLOSE, data)) if protocol.can_close_channels() && data.first() == Some(&STDIN) => {
+                Self::StdinEof
+            }
             _ => Self::Ignored,
         }
     }
@@ -126,32 +137,57 @@ pub(super) fn channel_message(channel: u8, data: &[u8]) -> Bytes {
 
 /// Builds the final status message of a session, if the protocol version sends one for this result.
 pub(super) fn status_message(protocol: ChannelProtocol, result: &Result<i32, Error>) -> Option<Bytes> {
-    let status = exit_status_json(result);
-    if protocol.version >= 4 {
-        return Some(channel_message(STATUS, status.to_string().as_bytes()));
+    let status = SessionStatus::new(result);
+    if protocol.has_json_status() {
+        let json = serde_json::to_vec(&status).expect("a status consists of strings and numbers");
+        return Some(channel_message(STATUS, &json));
     }
 
     // Older versions send only the text of a failure.
-    status["message"].as_str().map(|message| channel_message(STATUS, message.as_bytes()))
+    status.message.map(|message| channel_message(STATUS, message.as_bytes()))
 }
 
-fn exit_status_json(result: &Result<i32, Error>) -> Value {
-    match result {
-        Ok(0) => json!({"metadata": {}, "status": "Success"}),
-        Ok(code) => json!({
-            "metadata": {},
-            "status": "Failure",
-            "reason": "NonZeroExitCode",
-            "message": format!("command terminated with non-zero exit code: exit status {code}"),
-            "details": {"causes": [{"reason": "ExitCode", "message": code.to_string()}]},
-        }),
-        Err(error) => json!({
-            "metadata": {},
-            "status": "Failure",
-            "reason": "InternalError",
-            "code": 500,
-            "message": format!("error executing command in container: {error}"),
-        }),
+/// The `Status` that ends a session. Unlike k8s-openapi's, it has no `kind` and `apiVersion`.
+#[derive(Default, Serialize)]
+struct SessionStatus {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    code: Option<u16>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    details: Option<StatusDetails>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    message: Option<String>,
+    metadata: ListMeta,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<&'static str>,
+    status: &'static str,
+}
+
+impl SessionStatus {
+    fn new(result: &Result<i32, Error>) -> Self {
+        match result {
+            Ok(0) => Self { status: "Success", ..Self::default() },
+            Ok(code) => {
+                let cause = StatusCause {
+                    reason: Some("ExitCode".to_owned()),
+                    message: Some(code.to_string()),
+                    ..StatusCause::default()
+                };
+                Self {
+                    status: "Failure",
+                    reason: Some("NonZeroExitCode"),
+                    message: Some(format!("command terminated with non-zero exit code: exit status {code}")),
+                    details: Some(StatusDetails { causes: Some(vec![cause]), ..StatusDetails::default() }),
+                    ..Self::default()
+                }
+            }
+            Err(error) => Self {
+                status: "Failure",
+                reason: Some("InternalError"),
+                code: Some(http::StatusCode::INTERNAL_SERVER_ERROR.as_u16()),
+                message: Some(format!("error executing command in container: {error}")),
+                ..Self::default()
+            },
+        }
     }
 }
 

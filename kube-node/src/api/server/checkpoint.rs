@@ -39,9 +39,13 @@ pub(super) async fn handle(
     })
 }
 
+/// Parses the last `timeout` parameter, in seconds.
 fn parse_timeout(parameters: &[(String, String)]) -> Result<Duration> {
+    /// The timeout that tells a runtime to apply its own.
+    const RUNTIME_DEFAULT: Duration = Duration::ZERO;
+
     let Some((_, value)) = parameters.iter().rfind(|(name, _)| name == "timeout") else {
-        return Ok(Duration::ZERO);
+        return Ok(RUNTIME_DEFAULT);
     };
     let seconds: u32 =
         value.parse().map_err(|_| Error::Invalid("cannot parse value of timeout parameter".to_owned()))?;

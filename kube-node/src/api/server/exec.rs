@@ -65,8 +65,13 @@ pub(super) async fn handle(
 pub(super) struct PendingUpgrade {
     upgrade: OnUpgrade,
     protocol: ChannelProtocol,
-    /// The SPDY streams that the client must open. `None` over WebSocket.
-    streams: Option<spdy::ExpectedSpdyStreams>,
+    transport: Transport,
+}
+
+enum Transport {
+    WebSocket,
+    /// SPDY, with the streams that the client must open.
+    Spdy(spdy::ExpectedSpdyStreams),
 }
 
 pub(super) fn accept(mut parts: Parts, request: &ExecRequest) -> Result<(PendingUpgrade, Response<Body>)> {
@@ -74,11 +79,11 @@ pub(super) fn accept(mut parts: Parts, request: &ExecRequest) -> Result<(Pending
         upgrade::accept(&mut parts, &ChannelProtocol::SUPPORTED)?;
     let protocol =
         ChannelProtocol::from_name(subprotocol.name).ok_or(Error::Unsupported("this subprotocol"))?;
-    let streams = match subprotocol.transport {
-        UpgradeProtocol::Spdy => Some(spdy::expected_streams(request)),
-        UpgradeProtocol::WebSocket => None,
+    let transport = match subprotocol.transport {
+        UpgradeProtocol::Spdy => Transport::Spdy(spdy::expected_streams(request)),
+        UpgradeProtocol::WebSocket => Transport::WebSocket,
     };
-    Ok((PendingUpgrade { upgrade, protocol, streams }, response))
+    Ok((PendingUpgrade { upgrade, protocol, transport }, response))
 }
 
 impl PendingUpgrade {
@@ -95,25 +100,27 @@ impl PendingUpgrade {
             replay_log,
         };
         tokio::spawn(async move {
-            serve(self.upgrade, self.streams, process).await;
+            if let Err(error) = serve(self.upgrade, self.transport, process).await {
+                tracing::debug!(%error, "streaming connection failed before it started");
+            }
             drop(permit);
         });
     }
 }
 
-async fn serve(upgrade: OnUpgrade, streams: Option<spdy::ExpectedSpdyStreams>, process: ExecSessionRelay) {
-    let served = match streams {
-        None => {
-            upgrade::into_websocket(upgrade).await.map(|socket| websocket::serve(socket, process).boxed())
+/// Serves a session until it ends. Fails only if the connection is not upgraded.
+async fn serve(upgrade: OnUpgrade, transport: Transport, process: ExecSessionRelay) -> hyper::Result<()> {
+    match transport {
+        Transport::WebSocket => {
+            let socket = upgrade::into_websocket(upgrade).await?;
+            websocket::serve(socket, process).boxed().await;
         }
-        Some(expected) => upgrade.await.map(|connection| {
-            spdy::serve(Session::server(TokioIo::new(connection)), expected, process).boxed()
-        }),
-    };
-    match served {
-        Ok(serving) => serving.await,
-        Err(error) => tracing::debug!(%error, "streaming connection failed before it started"),
+        Transport::Spdy(expected) => {
+            let connection = TokioIo::new(upgrade.await?);
+            spdy::serve(Session::server(connection), expected, process).boxed().await;
+        }
     }
+    Ok(())
 }
 
 /// Returns a session without streams that only reports `error`.

@@ -59,6 +59,7 @@ mod attach;
 mod auth;
 mod channel;
 mod checkpoint;
+mod configz;
 mod exec;
 mod find;
 mod forward;
@@ -273,7 +274,7 @@ impl KubeletServer {
             }
             KubeletRoute::Configz => {
                 let Some(kubelet) = kubelet else { return not_found() };
-                Ok(json(&introspection::configz(&kubelet.config)))
+                Ok(json(&configz::configz(&kubelet.config)))
             }
             KubeletRoute::SystemLogs(path, parameters) => {
                 let Some(kubelet) = kubelet else { return not_found() };

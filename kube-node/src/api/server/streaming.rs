@@ -61,7 +61,18 @@ pub(crate) struct StreamingServer {
     runtime: Arc<dyn Runtime>,
     address: SocketAddr,
     /// The prepared sessions, by URL path.
-    prepared: Mutex<BTreeMap<String, (Instant, PendingStreamingSession)>>,
+    prepared: Mutex<BTreeMap<String, PreparedSession>>,
+}
+
+struct PreparedSession {
+    session: PendingStreamingSession,
+    prepared_at: Instant,
+}
+
+impl PreparedSession {
+    fn is_expired(&self) -> bool {
+        self.prepared_at.elapsed() >= URL_TTL
+    }
 }
 
 impl StreamingServer {
@@ -82,17 +93,19 @@ impl StreamingServer {
 
         // No timer removes the sessions that were never opened, so they are dropped here.
         let mut prepared = self.prepared.lock();
-        prepared.retain(|_, (since, _)| since.elapsed() < URL_TTL);
-        if prepared.values().map(|(_, session)| session.size()).sum::<usize>() >= MAX_PREPARED_BYTES {
+        prepared.retain(|_, entry| !entry.is_expired());
+
+        let prepared_bytes: usize = prepared.values().map(|entry| entry.session.size()).sum();
+        if prepared_bytes >= MAX_PREPARED_BYTES {
             return Err(unavailable("too many sessions were prepared and not opened"));
         }
-        prepared.insert(path.clone(), (Instant::now(), session));
+        prepared.insert(path.clone(), PreparedSession { session, prepared_at: Instant::now() });
         Ok(format!("http://{}{path}", self.address))
     }
 
     fn take(&self, path: &str) -> Option<PendingStreamingSession> {
-        let (since, session) = self.prepared.lock().remove(path)?;
-        if since.elapsed() < URL_TTL { Some(session) } else { None }
+        let entry = self.prepared.lock().remove(path)?;
+        if entry.is_expired() { None } else { Some(entry.session) }
     }
 
     /// Accepts and serves connections. Never returns.

@@ -1,9 +1,10 @@
 //! The `/volumes/NAME` endpoint, through which the control plane creates, inspects and deletes a
 //! node's local volumes. A node's own credentials cannot, and should not, write PersistentVolumes.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use http::{Method, Response, StatusCode};
+use serde::Serialize;
 
 use super::{Body, json, text};
 use crate::{
@@ -43,12 +44,28 @@ pub(super) async fn handle(
         VolumeRequest::Create(parameters) => create(local, name, parameters).await,
         VolumeRequest::Delete => local.delete(&name).await.map(|()| text(StatusCode::OK, "")),
         VolumeRequest::Inspect => inspect(local, &name).await,
-        VolumeRequest::Resolve(recorded) => {
-            // A refused volume has no path.
-            let used = local.resolve(&name, &recorded).await.ok();
-            Ok(json(&serde_json::json!({"usedPath": used.as_ref().and_then(|path| path.to_str())})))
-        }
+        VolumeRequest::Resolve(recorded) => Ok(resolve(local, &name, &recorded).await),
     }
+}
+
+/// The response to [`VolumeRequest::Resolve`].
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ResolvedVolume<'a> {
+    /// The path that the node uses for the volume, or `None` if it refuses the volume.
+    used_path: Option<&'a str>,
+}
+
+async fn resolve(local: &LocalVolumes, name: &str, recorded: &Path) -> Response<Body> {
+    let resolved = local.resolve(name, recorded).await;
+    let used_path = match &resolved {
+        Ok(path) => path.to_str(),
+        Err(error) => {
+            tracing::debug!(volume = name, %error, "reporting no path for a refused local volume");
+            None
+        }
+    };
+    json(&serde_json::json!(ResolvedVolume { used_path }))
 }
 
 /// Creates a volume, and responds with its path.
@@ -71,17 +88,31 @@ async fn create(
     Ok(text(StatusCode::OK, &local.locate(&volume.name).await?.to_string_lossy()))
 }
 
-/// Responds with a volume's `path`, its size in `bytes` (0 for a directory), and whether it is `empty`. For a volume
-/// that does not exist, there is only the `path` at which it is expected.
-async fn inspect(local: &LocalVolumes, name: &str) -> Result<Response<Body>> {
-    let mut status = serde_json::json!({"path": local.locate(name).await?.to_string_lossy()});
+/// The response to [`VolumeRequest::Inspect`].
+#[derive(Serialize)]
+struct InspectedVolume {
+    /// The path at which the volume is, or is expected.
+    path: String,
+    /// `None` if the volume does not exist.
+    #[serde(flatten)]
+    content: Option<VolumeContent>,
+}
 
-    match local.capacity(name).await {
-        Err(error) if error.is_not_found() => {}
-        bytes => {
-            status["bytes"] = bytes?.into();
-            status["empty"] = local.is_empty(name).await?.into();
-        }
-    }
-    Ok(json(&status))
+#[derive(Serialize)]
+struct VolumeContent {
+    /// The volume's size, which is 0 for a directory.
+    bytes: u64,
+    empty: bool,
+}
+
+async fn inspect(local: &LocalVolumes, name: &str) -> Result<Response<Body>> {
+    let path = local.locate(name).await?.to_string_lossy().into_owned();
+    let content = match local.capacity(name).await {
+        Ok(bytes) => Some(VolumeContent { bytes, empty: local.is_empty(name).await? }),
+        Err(error) if error.is_not_found() => None,
+        Err(error) => return Err(error),
+    };
+
+    let volume = InspectedVolume { path, content };
+    Ok(json(&serde_json::json!(volume)))
 }

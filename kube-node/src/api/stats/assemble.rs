@@ -107,7 +107,8 @@ impl SummaryInputs {
     }
 
     /// Builds the stats of a filesystem. The used bytes and inodes come from `content`, or from the whole
-    /// filesystem if it is `None`.
+    /// filesystem if it is `None`. Zero inodes are left out, since they may not have been counted, as for a
+    /// container's writable layer.
     fn fs_stats(&self, filesystem: &FsAvailability, content: Option<DirUsage>) -> FsStats {
         let FsAvailability { bytes, inodes } = filesystem;
         let content = content.unwrap_or(DirUsage {
@@ -138,9 +139,11 @@ impl SummaryInputs {
         let first_start = containers.iter().map(|(info, _)| info.start).min().unwrap_or_default();
         let start_time = started.map_or(first_start, |started| started.min(first_start));
 
-        let used = match cgroup {
-            Some(cgroup) if cgroup.pod.usage.cpu_nanos > 0 => cgroup_cpu_and_memory(self.at, &cgroup.pod),
-            _ => {
+        // A cgroup without any CPU time has not accounted for the pod's containers, so their sum is used instead.
+        let accounting_cgroup = cgroup.filter(|cgroup| cgroup.pod.usage.cpu_nanos > 0);
+        let used = match accounting_cgroup {
+            Some(cgroup) => cgroup_cpu_and_memory(self.at, &cgroup.pod),
+            None => {
                 let cpu_nanos = containers.iter().map(|(_, stats)| stats.cpu_nanos).sum();
                 let working_set = containers.iter().map(|(_, stats)| stats.memory_working_set).sum();
                 cpu_and_memory(self.at, cpu_nanos, working_set)

@@ -17,9 +17,18 @@ pub(super) struct PodCgroupQuery {
     pub(super) containers: Vec<ContainerId>,
     /// Whether the pod has its own network namespace.
     pub(super) own_network: bool,
-    /// The block device (`major:minor`) under which a container's block I/O is reported until it has done
-    /// any. Set only if the containers' detailed cgroup counters are needed.
-    pub(super) default_device: Option<String>,
+}
+
+/// Selects how much is read from each container's cgroup.
+#[derive(Debug)]
+pub(super) enum CgroupDetail {
+    /// Only a [`CgroupSample`].
+    Usage,
+    /// Also the detailed counters, such as those of throttling and block I/O.
+    Counters {
+        /// The block device (`major:minor`) under which a container's I/O is reported until it has done any.
+        default_device: String,
+    },
 }
 
 /// The measurements of one cgroup.
@@ -53,10 +62,11 @@ pub(super) struct PodCgroupStats {
 pub(super) fn read_pods(
     hierarchies: &CgroupHierarchies,
     pods: Vec<PodCgroupQuery>,
+    detail: &CgroupDetail,
 ) -> HashMap<PodUid, PodCgroupStats> {
     let stats = pods.into_iter().filter_map(|pod| {
         let cgroup = find_cgroup(hierarchies, &pod.cgroup)?;
-        Some((pod.uid.clone(), read_pod(hierarchies, &pod, &cgroup)))
+        Some((pod.uid.clone(), read_pod(hierarchies, &pod, &cgroup, detail)))
     });
     stats.collect()
 }
@@ -66,7 +76,12 @@ pub(super) fn all_pods_usage(hierarchies: &CgroupHierarchies, cgroup: &str) -> O
     find_cgroup(hierarchies, cgroup).map(|cgroup| CgroupSample::read(hierarchies, &cgroup))
 }
 
-fn read_pod(hierarchies: &CgroupHierarchies, pod: &PodCgroupQuery, cgroup: &str) -> PodCgroupStats {
+fn read_pod(
+    hierarchies: &CgroupHierarchies,
+    pod: &PodCgroupQuery,
+    cgroup: &str,
+    detail: &CgroupDetail,
+) -> PodCgroupStats {
     let names = hierarchies.children(cgroup);
     let mut containers = Vec::new();
     for id in &pod.containers {
@@ -90,8 +105,8 @@ fn read_pod(hierarchies: &CgroupHierarchies, pod: &PodCgroupQuery, cgroup: &str)
 
     for (id, cgroup) in containers {
         stats.containers.insert(id.clone(), CgroupSample::read(hierarchies, &cgroup));
-        if let Some(device) = &pod.default_device {
-            stats.cgroups.insert(id.clone(), read_counters(hierarchies, &cgroup, device));
+        if let CgroupDetail::Counters { default_device } = detail {
+            stats.cgroups.insert(id.clone(), read_counters(hierarchies, &cgroup, default_device));
         }
     }
     stats
@@ -139,9 +154,9 @@ mod tests {
             cgroup: "/kubepods/burstable/podu-1".into(),
             containers: vec![ContainerId("c1".into())],
             own_network: true,
-            default_device: None,
         };
-        let stats = read_pods(&CgroupHierarchies::parse(&line), vec![query]).remove("u-1")?;
+        let stats =
+            read_pods(&CgroupHierarchies::parse(&line), vec![query], &CgroupDetail::Usage).remove("u-1")?;
         Some((stats.pod.usage.memory, stats.containers.values().next().map(|sample| sample.usage.memory)))
     }
 

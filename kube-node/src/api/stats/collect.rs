@@ -7,7 +7,7 @@ use kube_node_host::cgroup::CgroupHierarchies;
 use tokio::sync::Mutex;
 
 use super::assemble::{DiskStats, SummaryInputs};
-use super::cgroups::{self, CgroupSample, PodCgroupQuery, PodCgroupStats};
+use super::cgroups::{self, CgroupDetail, CgroupSample, PodCgroupQuery, PodCgroupStats};
 use super::container_cache::{CachedContainerInfo, ContainerInfoCache};
 use super::disk_usage::{self, DiskUsageCache, PodDiskUsage};
 use super::procfs;
@@ -160,28 +160,26 @@ impl StatsCollector {
         containers: &[(CachedContainerInfo, ContainerStats)],
         scope: SummaryScope,
     ) -> Result<HostStats> {
-        let (all_pods, mut queries) = match &self.kubelet {
+        let (all_pods, queries) = match &self.kubelet {
             Some(KubeletView { config, table }) => {
                 (config.cgroup_path(KUBEPODS), cgroup_queries(config, table, containers))
             }
             None => (KUBEPODS.to_owned(), Vec::new()),
         };
-        // Only a query with a default device reads the detailed counters, which CPU and memory do not need.
-        let root_dir = match &self.kubelet {
-            Some(kubelet) if scope == SummaryScope::All => Some(kubelet.config.root_dir.clone()),
-            _ => None,
-        };
+        let config = self.kubelet.as_ref().map(|kubelet| Arc::clone(&kubelet.config));
 
         let task = tokio::task::spawn_blocking(move || {
-            let device = root_dir.as_deref().map(cgroups::device_of);
-            for query in &mut queries {
-                query.default_device.clone_from(&device);
-            }
+            let detail = match (scope, config) {
+                (SummaryScope::All, Some(config)) => {
+                    CgroupDetail::Counters { default_device: cgroups::device_of(&config.root_dir) }
+                }
+                (SummaryScope::CpuAndMemory, _) | (_, None) => CgroupDetail::Usage,
+            };
 
             let hierarchies = CgroupHierarchies::detect().unwrap_or_default();
             HostStats {
                 proc_files: procfs::ProcFiles::read(),
-                pod_cgroups: cgroups::read_pods(&hierarchies, queries),
+                pod_cgroups: cgroups::read_pods(&hierarchies, queries, &detail),
                 all_pods: cgroups::all_pods_usage(&hierarchies, &all_pods),
             }
         });
@@ -203,7 +201,6 @@ fn cgroup_queries(
             cgroup: config.cgroup_path(&cgroup_parent(&pod)),
             containers: Vec::new(),
             own_network: !host_network(&pod),
-            default_device: None,
         });
         query.containers.push(stats.id.clone());
     }

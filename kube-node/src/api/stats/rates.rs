@@ -11,6 +11,7 @@ use super::summary::{CpuMemoryStats, CpuStats, Summary};
 const WINDOW: SignedDuration = SignedDuration::from_secs(10);
 /// The minimum time over which the first CPU usage rate is averaged. A shorter time would yield only noise.
 const MIN_WINDOW: SignedDuration = SignedDuration::from_secs(1);
+const NANO_CORES_PER_CORE: u128 = 1_000_000_000;
 
 /// An earlier sample of cumulative CPU time, and the most recently computed rate.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -22,7 +23,16 @@ struct CpuSample {
 
 /// The CPU samples kept between collections, for each node, pod and container in the last summary.
 #[derive(Debug, Default)]
-pub(super) struct CpuRateTracker(HashMap<String, CpuSample>);
+pub(super) struct CpuRateTracker(HashMap<CpuConsumer, CpuSample>);
+
+/// Identifies the owner of a CPU time counter.
+#[derive(Debug, PartialEq, Eq, Hash)]
+enum CpuConsumer {
+    Node,
+    SystemContainer { name: String },
+    Pod { uid: String },
+    Container { id: String },
+}
 
 impl CpuRateTracker {
     /// Fills in `usageNanoCores` in a summary. Pods and containers start with zero CPU time, so their first
@@ -31,14 +41,18 @@ impl CpuRateTracker {
         // Starting from an empty map forgets the pods and containers that are gone.
         let mut previous = std::mem::take(self);
 
-        self.fill_one(&mut previous, "", None, &mut summary.node.used);
+        self.fill_one(&mut previous, CpuConsumer::Node, None, &mut summary.node.used);
         for system in &mut summary.node.system_containers {
-            self.fill_one(&mut previous, &system.name, None, &mut system.used);
+            let key = CpuConsumer::SystemContainer { name: system.name.clone() };
+            self.fill_one(&mut previous, key, None, &mut system.used);
         }
         for pod in &mut summary.pods {
-            self.fill_one(&mut previous, &pod.pod_ref.uid, Some(pod.start_time), &mut pod.used);
+            let key = CpuConsumer::Pod { uid: pod.pod_ref.uid.clone() };
+            self.fill_one(&mut previous, key, Some(pod.start_time), &mut pod.used);
+
             for container in &mut pod.containers {
-                self.fill_one(&mut previous, &container.id, Some(container.start_time), &mut container.used);
+                let key = CpuConsumer::Container { id: container.id.clone() };
+                self.fill_one(&mut previous, key, Some(container.start_time), &mut container.used);
             }
         }
     }
@@ -47,14 +61,14 @@ impl CpuRateTracker {
     fn fill_one(
         &mut self,
         previous: &mut Self,
-        key: &str,
+        key: CpuConsumer,
         start: Option<Timestamp>,
         used: &mut CpuMemoryStats,
     ) {
         let Some(cpu) = &mut used.cpu else { return };
-        let sample = CpuSample::advance(previous.0.remove(key), start, cpu);
+        let sample = CpuSample::advance(previous.0.remove(&key), start, cpu);
         cpu.usage_nano_cores = sample.rate;
-        self.0.insert(key.to_owned(), sample);
+        self.0.insert(key, sample);
     }
 }
 
@@ -63,24 +77,39 @@ impl CpuSample {
     fn advance(previous: Option<Self>, start: Option<Timestamp>, cpu: &CpuStats) -> Self {
         let at = cpu.time;
         let nanos = cpu.usage_core_nano_seconds;
-        let sample = match (previous, start) {
-            // A concurrent collection already stored a newer sample.
-            (Some(newer), _) if newer.at > at && newer.nanos >= nanos => return newer,
-            (Some(older), _) if older.at <= at && older.nanos <= nanos => older,
-            // A counter that went backwards has been reset, so it starts over like a new one.
-            (_, Some(start)) if start < at => Self { at: start, nanos: 0, rate: None },
-            _ => Self { at, nanos, rate: None },
-        };
 
-        let elapsed = at.duration_since(sample.at);
-        if elapsed < MIN_WINDOW || (elapsed < WINDOW && sample.rate.is_some()) {
-            return sample;
+        // A concurrent collection already stored a newer sample.
+        if let Some(newer) = previous
+            && newer.at > at
+            && newer.nanos >= nanos
+        {
+            return newer;
         }
 
-        let rate =
-            u128::from(nanos - sample.nanos) * 1_000_000_000 / elapsed.as_nanos().unsigned_abs().max(1);
-        let rate = Some(u64::try_from(rate).unwrap_or(u64::MAX));
-        if elapsed < WINDOW { Self { rate, ..sample } } else { Self { at, nanos, rate } }
+        // A counter that went backwards has been reset, so it starts over like a new one.
+        let continued = previous.filter(|older| older.at <= at && older.nanos <= nanos);
+        let baseline = continued.unwrap_or_else(|| Self::first_baseline(start, cpu));
+
+        let elapsed = at.duration_since(baseline.at);
+        let required = if baseline.rate.is_some() { WINDOW } else { MIN_WINDOW };
+        if elapsed < required {
+            return baseline;
+        }
+
+        let used = u128::from(nanos - baseline.nanos);
+        let nano_cores = used * NANO_CORES_PER_CORE / elapsed.as_nanos().unsigned_abs().max(1);
+        let rate = Some(u64::try_from(nano_cores).unwrap_or(u64::MAX));
+
+        // An early first rate keeps its baseline, so that the next rate follows one window after that.
+        if elapsed < WINDOW { Self { rate, ..baseline } } else { Self { at, nanos, rate } }
+    }
+
+    /// Returns the sample that a new counter's first rate is computed from.
+    fn first_baseline(start: Option<Timestamp>, cpu: &CpuStats) -> Self {
+        match start {
+            Some(start) if start < cpu.time => Self { at: start, nanos: 0, rate: None },
+            _ => Self { at: cpu.time, nanos: cpu.usage_core_nano_seconds, rate: None },
+        }
     }
 }
 

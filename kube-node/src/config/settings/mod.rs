@@ -147,12 +147,8 @@ fn check_unsupported_fields(document: &KubeletConfiguration) -> Result<Vec<(Stri
     }
 
     for (name, value) in &document.rest {
-        unsupported::check_value(name, value)?;
-        match unsupported::ignore_reason(name) {
-            Some(_) if unsupported::is_zero_value(value) => {}
-            Some(reason) => ignored.push((name.clone(), reason)),
-            None if unsupported::is_restricted(name) => {}
-            None => ignored.push((name.clone(), "there is no such field")),
+        if let unsupported::FieldEffect::Ignored { reason } = unsupported::classify(name, value)? {
+            ignored.push((name.clone(), reason));
         }
     }
     Ok(ignored)

@@ -33,12 +33,17 @@ pub(super) fn parse_quantity(field: &str, text: &str) -> Result<i64> {
     amount.ok_or_else(|| invalid(format!("invalid configuration: {field}: {text:?} is not a quantity")))
 }
 
-/// Sums the resources that fields such as `kubeReserved` and `systemReserved` reserve. The second value
-/// is the number of reserved PIDs.
-pub(super) fn sum_reserved(fields: &[(&str, &StringMap)]) -> Result<(Capacity, u32)> {
-    let mut all = Capacity::default();
-    let mut pids = 0_i64;
-    for &(field, amounts) in fields {
+/// The resources that are kept from pods.
+#[derive(Debug, Default)]
+pub(super) struct Reservation {
+    pub(super) capacity: Capacity,
+    pub(super) pids: u32,
+}
+
+impl Reservation {
+    /// Adds the `amounts` of a field such as `kubeReserved` or `systemReserved`.
+    pub(super) fn reserve(&mut self, field: &str, amounts: &StringMap) -> Result<()> {
+        let all = &mut self.capacity;
         for (resource, text) in amounts {
             let amount = parse_quantity(field, text)?;
             match resource.as_str() {
@@ -48,7 +53,7 @@ pub(super) fn sum_reserved(fields: &[(&str, &StringMap)]) -> Result<(Capacity, u
                 }
                 "memory" => all.memory_bytes = all.memory_bytes.saturating_add(amount),
                 "ephemeral-storage" => all.disk_bytes = all.disk_bytes.saturating_add(amount),
-                "pid" => pids = pids.saturating_add(amount),
+                "pid" => self.pids = self.pids.saturating_add(u32::try_from(amount).unwrap_or(u32::MAX)),
                 _ => {
                     return Err(invalid(format!(
                         "invalid configuration: {field}: cannot reserve {resource:?}"
@@ -56,6 +61,6 @@ pub(super) fn sum_reserved(fields: &[(&str, &StringMap)]) -> Result<(Capacity, u
                 }
             }
         }
+        Ok(())
     }
-    Ok((all, u32::try_from(pids).unwrap_or(u32::MAX)))
 }

@@ -54,9 +54,12 @@ impl Settings {
         if document.max_pods > 0 {
             config.max_pods = document.max_pods;
         }
-        let reserved =
-            [("kubeReserved", &document.kube_reserved), ("systemReserved", &document.system_reserved)];
-        (config.reserved, config.reserved_pids) = quantities::sum_reserved(&reserved)?;
+
+        let mut reserved = quantities::Reservation::default();
+        reserved.reserve("kubeReserved", &document.kube_reserved)?;
+        reserved.reserve("systemReserved", &document.system_reserved)?;
+        config.reserved = reserved.capacity;
+        config.reserved_pids = reserved.pids;
 
         config.provider_id = non_empty(&document.provider_id).map(str::to_owned);
         config.taints.clone_from(&document.register_with_taints);

@@ -85,8 +85,12 @@ impl Settings {
             self.ignore_without_policy("topologyManagerPolicyOptions");
         }
 
-        (policies.kube_reserved, policies.kube_reserved_pids) =
-            quantities::sum_reserved(&[("kubeReserved", &document.kube_reserved)])?;
+        let mut kube_reserved = quantities::Reservation::default();
+        kube_reserved.reserve("kubeReserved", &document.kube_reserved)?;
+        policies.kube_reserved = kube_reserved.capacity;
+        policies.kube_reserved_pids = kube_reserved.pids;
+
+        // The listed CPUs replace those of both reservations, and `/configz` reports them as `systemReserved`.
         if !policies.reserved_cpus.is_empty() {
             policies.kube_reserved.cpu_millis = 0;
             self.agent.reserved.cpu_millis = policies.reserved_cpus.len() as i64 * 1000;

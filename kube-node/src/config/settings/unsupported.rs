@@ -59,31 +59,40 @@ const NETWORK: &str = "it is handled by the pod network and kube-proxy";
 const PROCESS: &str = "set it in the service manager that starts the process";
 const PROFILING: &str = "profiling endpoints are not served";
 
-/// Returns why a field is ignored, or `None` if it is not one of the ignored fields.
-pub(super) fn ignore_reason(name: &str) -> Option<&'static str> {
-    IGNORED_FIELDS.iter().find(|(field, _)| *field == name).map(|(_, reason)| *reason)
+/// The fate of a field that no setting is read from.
+pub(super) enum FieldEffect {
+    /// The value is the default, or asks for what this kubelet does anyway.
+    Satisfied,
+    /// The value has no effect, which the operator is told.
+    Ignored { reason: &'static str },
 }
 
-/// Fails if the field is restricted and its value is not supported.
-pub(super) fn check_value(name: &str, value: &Value) -> Result<()> {
-    let Some((values, reason)) = supported_values(name) else { return Ok(()) };
-
-    // A zero value selects the default, except that `false` turns a feature off.
-    let is_default = is_zero_value(value) && !value.is_boolean();
-    if is_default || values.contains(value) {
-        return Ok(());
+/// Classifies a field that no setting is read from. Fails if it is restricted and its value is not supported.
+pub(super) fn classify(name: &str, value: &Value) -> Result<FieldEffect> {
+    if let Some(Restriction { values, reason }) = restriction(name) {
+        // A zero value selects the default, except that `false` turns a feature off.
+        let is_default = is_zero_value(value) && !value.is_boolean();
+        if is_default || values.contains(value) {
+            return Ok(FieldEffect::Satisfied);
+        }
+        return Err(Error::Invalid(format!(
+            "invalid configuration: {name}: {value} is not supported: {reason}"
+        )));
     }
-    Err(Error::Invalid(format!("invalid configuration: {name}: {value} is not supported: {reason}")))
+
+    let Some(&(_, reason)) = IGNORED_FIELDS.iter().find(|(field, _)| *field == name) else {
+        return Ok(FieldEffect::Ignored { reason: "there is no such field" });
+    };
+    if is_zero_value(value) { Ok(FieldEffect::Satisfied) } else { Ok(FieldEffect::Ignored { reason }) }
 }
 
-/// Returns whether this kubelet supports only some values of a `KubeletConfiguration` field.
-pub(super) fn is_restricted(name: &str) -> bool {
-    supported_values(name).is_some()
+/// The only values that this kubelet supports for a field, beside its zero value.
+struct Restriction {
+    values: Vec<Value>,
+    reason: &'static str,
 }
 
-/// Returns the supported values of a restricted field and the reason for the restriction, or `None` for any
-/// other field.
-fn supported_values(name: &str) -> Option<(Vec<Value>, &'static str)> {
+fn restriction(name: &str) -> Option<Restriction> {
     let (values, reason) = match name {
         "cpuCFSQuota" => (vec![json!(true)], "CPU limits are always enforced"),
         "enableControllerAttachDetach" => {
@@ -105,7 +114,7 @@ fn supported_values(name: &str) -> Option<(Vec<Value>, &'static str)> {
         "staticPodURL" => (Vec::new(), "static pods are read only from a directory"),
         _ => return None,
     };
-    Some((values, reason))
+    Some(Restriction { values, reason })
 }
 
 /// Returns whether a value is empty, zero or false, which is how kubeadm writes fields that it leaves at the

@@ -35,8 +35,10 @@ pub(crate) struct ImagePullManager(Arc<Mutex<ImagePullState>>);
 /// the list is not pruned.
 #[derive(Debug, Default)]
 struct ImagePullState {
+    /// The file of the records, or `None` if they are kept only in memory.
     path: Option<PathBuf>,
     records: PullRecords,
+    /// The records as they were last read or written, so that unchanged ones are not written again.
     saved: PullRecords,
     /// The intents of pulls in progress, by repository.
     active: BTreeMap<String, Weak<String>>,
@@ -56,10 +58,27 @@ struct SpaceFailures {
 }
 
 impl SpaceFailures {
-    /// Returns whether this check should free space for the image, which it does at ever longer intervals. The
-    /// second check counts too, since the first spares the images that it sees for the first time.
-    fn is_collection_due(&self) -> bool {
-        matches!(self.failed_checks, 1 | 2 | 16 | 128) || self.failed_checks.is_multiple_of(1024)
+    /// The failed checks that free space, at ever longer intervals. The second check is among them, since the
+    /// first spares the images that it sees for the first time.
+    const EARLY_COLLECTIONS: [u32; 4] = [1, 2, 16, 128];
+    /// The number of failed checks between the later collections.
+    const MAX_COLLECTION_INTERVAL: u32 = 1024;
+
+    fn record_failure(&mut self) {
+        self.checks_since_failure = 0;
+    }
+
+    /// Counts one check, and returns whether it should free space for the image.
+    fn record_check(&mut self) -> bool {
+        let has_failed_since_last_check = self.checks_since_failure == 0;
+        self.checks_since_failure += 1;
+        if !has_failed_since_last_check {
+            return false;
+        }
+
+        self.failed_checks = self.failed_checks.saturating_add(1);
+        Self::EARLY_COLLECTIONS.contains(&self.failed_checks)
+            || self.failed_checks.is_multiple_of(Self::MAX_COLLECTION_INTERVAL)
     }
 }
 
@@ -121,7 +140,7 @@ impl ImagePullManager {
     /// Records a failed pull. A CRI runtime reports a full disk only in the error's text.
     pub(crate) async fn record_failed(&self, image: &str, error: &str) {
         if error.to_ascii_lowercase().contains("no space left on device") {
-            self.0.lock().await.too_large.entry(image.to_owned()).or_default().checks_since_failure = 0;
+            self.0.lock().await.too_large.entry(image.to_owned()).or_default().record_failure();
         }
     }
 
@@ -136,11 +155,7 @@ impl ImagePullManager {
         let mut state = self.0.lock().await;
         let mut lacks_space = false;
         for failures in state.too_large.values_mut() {
-            if failures.checks_since_failure == 0 {
-                failures.failed_checks = failures.failed_checks.saturating_add(1);
-                lacks_space |= failures.is_collection_due();
-            }
-            failures.checks_since_failure += 1;
+            lacks_space |= failures.record_check();
         }
         state.too_large.retain(|_, failures| failures.checks_since_failure < FAILURE_RETENTION_CHECKS);
         lacks_space
@@ -149,10 +164,17 @@ impl ImagePullManager {
     /// Finishes a pull, whether it succeeded or not, and clears its intent.
     pub(crate) async fn end_pull(&self, images: &dyn ImageService, intent: PullIntentGuard) {
         let mut state = self.lock().await;
-        // A failed pull may still have stored its image. If the images cannot be listed, keep the on-disk
-        // pull intent, which `prune` removes later.
-        let Ok(listed) = images.list().await else { return };
-        state.records.sync(&listed);
+
+        // A failed pull may still have stored its image, which must get its record while the intent exists.
+        match images.list().await {
+            Ok(listed) => state.records.sync(&listed),
+            Err(error) => {
+                tracing::debug!(%error, "failed to list images, so the pull intent stays until it is pruned");
+                return;
+            }
+        }
+
+        // Only the last of the concurrent pulls from a repository holds the sole reference to their intent.
         if let Some(repository) = Arc::into_inner(intent.0) {
             state.active.remove(&repository);
             state.records.intents.remove(&repository);

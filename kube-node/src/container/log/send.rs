@@ -40,6 +40,7 @@ pub(crate) async fn send(
 
     loop {
         match reader.read().await? {
+            LogReadOutcome::Rotated => {}
             LogReadOutcome::Lines(lines) if lines.is_empty() => {}
             LogReadOutcome::Lines(lines) => {
                 if to.send(lines).await.is_err() {
@@ -102,6 +103,8 @@ pub(crate) async fn send_lines(
 enum LogReadOutcome {
     /// The formatted log lines that match the query, from the chunk of the file that was just read.
     Lines(Bytes),
+    /// The log was rotated, so there may be more to read at once.
+    Rotated,
     /// The end of the file was reached, but more may be written.
     Eof,
     /// The query's byte limit was reached.
@@ -146,9 +149,8 @@ impl LogReader {
         let read = selected.read_buf(&mut self.pending).await.map_err(read_error(&self.path))?;
         self.remaining -= read as u64;
         if read == 0 {
-            // After a rotation, an empty chunk makes the caller read again without waiting.
             let was_rotated = self.follow_rotation().await?;
-            return Ok(if was_rotated { LogReadOutcome::Lines(Bytes::new()) } else { LogReadOutcome::Eof });
+            return Ok(if was_rotated { LogReadOutcome::Rotated } else { LogReadOutcome::Eof });
         }
 
         let mut lines = BytesMut::new();

@@ -190,7 +190,9 @@ impl ProbeTarget {
     async fn grpc(&self, port: u16, service: &str) -> Result<()> {
         match self.runtime.probe(&self.id, &seam::Probe::Grpc { port, service: service.to_owned() }).await {
             Some(outcome) => into_result(outcome),
-            None => super::grpc::check(self.address(None)?, port, service).await,
+            None => super::grpc::check(self.address(None)?, port, service)
+                .await
+                .map_err(|error| Error::Failed(error.to_string())),
         }
     }
 

@@ -80,7 +80,11 @@ pub(super) async fn hook(url: ProbeUrl, headers: &[HTTPHeader]) -> Result<Option
         Err(GetError::NotTls(error)) => {
             let mut headers = headers.to_vec();
             headers.retain(|header| !header.name.eq_ignore_ascii_case("authorization"));
-            call_hook(ProbeUrl { tls: false, ..url.clone() }, &headers).await.or(Err(error))?;
+            if let Err(retry_error) = call_hook(ProbeUrl { tls: false, ..url.clone() }, &headers).await {
+                // The pod asked for HTTPS, so that is the failure to report.
+                tracing::debug!(error = %retry_error, "a lifecycle hook failed over plain HTTP too");
+                return Err(error);
+            }
 
             let ProbeUrl { host, port, .. } = url;
             Ok(Some(format!(
@@ -107,8 +111,8 @@ async fn get(
     let mut headers: Vec<&HTTPHeader> = headers.iter().collect();
     for _ in 0..MAX_REQUESTS {
         let request = build_request(&url, &headers, user_agent)?;
-        let response = send(&url, request).await.map_err(|error| get_error(&url, &error))?;
-        let response = response.ok_or_else(|| GetError::NotTls(get_error(&url, &NOT_TLS)))?;
+        let stream = open_stream(&url).await?;
+        let response = send(stream, request).await.map_err(|error| get_error(&url, &error))?;
 
         let Some(location) = redirect_location(&response) else { return Ok(response) };
         let next = url
@@ -181,14 +185,22 @@ fn first_value<'a>(headers: &[&'a HTTPHeader], name: &str) -> Option<&'a str> {
     Some(header.value.trim())
 }
 
-/// Returns `None` if the URL needs TLS and the server does not speak it.
-async fn send(url: &ProbeUrl, request: Request<Empty<Bytes>>) -> Result<Option<Response<ResponseBody>>> {
-    let mut stream = Stream::new(connect(&url.host, url.port).await?);
-    if url.tls {
-        let Some(secured) = connect_unverified(stream, &url.host).await? else { return Ok(None) };
-        stream = secured;
+/// Connects to the URL's server, with TLS if its scheme is HTTPS.
+async fn open_stream(url: &ProbeUrl) -> Result<Stream, GetError> {
+    let tcp = connect(&url.host, url.port).await.map_err(|error| get_error(url, &error))?;
+    let stream = Stream::new(tcp);
+    if !url.tls {
+        return Ok(stream);
     }
 
+    match connect_unverified(stream, &url.host).await {
+        Ok(Some(secured)) => Ok(secured),
+        Ok(None) => Err(GetError::NotTls(get_error(url, &NOT_TLS))),
+        Err(error) => Err(GetError::Failed(get_error(url, &error))),
+    }
+}
+
+async fn send(stream: Stream, request: Request<Empty<Bytes>>) -> Result<Response<ResponseBody>> {
     // Small servers depend on how Go's client spells header names, and on what it tolerates.
     let (mut sender, connection) = hyper::client::conn::http1::Builder::new()
         .title_case_headers(true)
@@ -201,7 +213,7 @@ async fn send(url: &ProbeUrl, request: Request<Empty<Bytes>>) -> Result<Option<R
     let connection = AbortOnDropHandle::new(tokio::spawn(connection));
 
     let response = sender.send_request(request).await.map_err(http_error)?;
-    Ok(Some(response.map(|incoming| ResponseBody { incoming, _connection: connection })))
+    Ok(response.map(|incoming| ResponseBody { incoming, _connection: connection }))
 }
 
 #[cfg(test)]

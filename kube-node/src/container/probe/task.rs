@@ -25,6 +25,8 @@ const DEFAULT_PERIOD_SECONDS: i32 = 10;
 const DEFAULT_SUCCESS_THRESHOLD: i32 = 1;
 const DEFAULT_FAILURE_THRESHOLD: i32 = 3;
 
+/// The delay after a failed first readiness attempt, so that a new container need not wait a whole period.
+const FIRST_READINESS_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The delay before a probe that has panicked starts again.
 const RESTART_DELAY: Duration = Duration::from_secs(10);
 
@@ -134,6 +136,7 @@ impl Prober {
             probe.failure_threshold.unwrap_or(DEFAULT_FAILURE_THRESHOLD),
         );
         let labels = self.metric_labels(kind);
+        let is_first_attempt_early = initial_delay.is_zero() && self.container_age < period;
         let mut is_first = true;
         let mut failing_since = None;
 
@@ -150,14 +153,14 @@ impl Prober {
             };
             let has_failed = matches!(outcome, ProbeOutcome::Failure(_));
 
-            // The first attempt usually runs before the process listens, sooner than upstream's. Readiness is
-            // retried early, and the container still gets `failureThreshold` whole periods before it is killed.
+            // The first attempt usually runs before the process listens, sooner than upstream's.
             let has_failed_first = is_first && has_failed;
             is_first = false;
             if has_failed_first {
                 if kind == ProbeType::Readiness {
-                    ticks.reset_after(Duration::from_secs(1));
-                } else if initial_delay.is_zero() && self.container_age < period {
+                    ticks.reset_after(FIRST_READINESS_RETRY_DELAY);
+                } else if is_first_attempt_early {
+                    // Not counting this failure leaves the container `failureThreshold` whole periods to start.
                     continue;
                 }
             }
@@ -170,22 +173,30 @@ impl Prober {
                 failing_since = None;
             }
 
+            // A failure that restarts the container gets an event even within the quiet period.
             let kills_container = kind != ProbeType::Readiness && result == Some(false);
             let is_quiet = failing_since.is_some_and(|since| since.elapsed() < self.quiet_period);
-            match outcome {
-                ProbeOutcome::Warning(text) => self.warn(kind, "ProbeWarning", &format!("warning: {text}")),
-                ProbeOutcome::Failure(text) if kills_container || !is_quiet => {
-                    self.warn(kind, "Unhealthy", &format!("failed: {text}"));
-                }
-                _ => {}
+            if kills_container || !is_quiet {
+                self.record_event(kind, outcome);
             }
 
+            // There is no result until a threshold is reached.
             let Some(success) = result else { continue };
             let sent = self.results.send(ProbeResult { id: self.target.id.clone(), kind, success }).await;
-            // A startup result or a liveness failure is final: the container has either started or will be killed.
-            if sent.is_err() || kind == ProbeType::Startup || kills_container {
+
+            // After a startup result or a liveness failure, the container has either started or will be killed.
+            let is_final = kind == ProbeType::Startup || kills_container;
+            if is_final || sent.is_err() {
                 return;
             }
+        }
+    }
+
+    fn record_event(&self, kind: ProbeType, outcome: ProbeOutcome) {
+        match outcome {
+            ProbeOutcome::Warning(text) => self.warn(kind, "ProbeWarning", &format!("warning: {text}")),
+            ProbeOutcome::Failure(text) => self.warn(kind, "Unhealthy", &format!("failed: {text}")),
+            ProbeOutcome::Success | ProbeOutcome::NotRunning => {}
         }
     }
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rustix::fs::Access;
-use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::{ChildStdin, Command};
 use tokio::time::Instant;
@@ -52,6 +52,18 @@ pub(crate) enum ProvideError {
     TokenAsPassword,
 }
 
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct CredentialProviderRequest<'a> {
+    api_version: &'a str,
+    image: &'a str,
+    kind: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    service_account_annotations: Option<&'a BTreeMap<String, String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    service_account_token: Option<&'a str>,
+}
+
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct CredentialProviderResponse {
@@ -70,6 +82,22 @@ enum CacheKeyType {
     Global,
 }
 
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct CacheKey {
+    /// The image or the registry that a response is for, or `None` if it is for all images.
+    scope: Option<String>,
+    /// Keeps credentials from being shared between service accounts.
+    account: Option<AccountKey>,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct AccountKey {
+    uid: String,
+    annotations: BTreeMap<String, String>,
+    /// Set if the plugin's `cacheType` is `Token`.
+    token: Option<String>,
+}
+
 struct CacheEntry {
     expires_at: Instant,
     auths: CredentialsByRegistry,
@@ -79,9 +107,9 @@ struct CacheEntry {
 pub(crate) struct CredentialProviderPlugin {
     provider: CredentialProviderSpec,
     binary: PathBuf,
-    cache: Mutex<BTreeMap<String, CacheEntry>>,
+    cache: Mutex<BTreeMap<CacheKey, CacheEntry>>,
     /// Lets the replicas of a pod share one run of the plugin, while other images and accounts do not wait for it.
-    locks: KeyedLocks<String>,
+    locks: KeyedLocks<CacheKey>,
 }
 
 impl std::fmt::Debug for CredentialProviderPlugin {
@@ -160,23 +188,18 @@ impl CredentialProviderPlugin {
             .is_some_and(|attributes| attributes.cache_type == ServiceAccountTokenCacheType::Token)
     }
 
-    /// Builds the cache key. It includes the service account, so that credentials are never shared between
-    /// accounts.
-    fn cache_key(&self, kind: CacheKeyType, image: &str, account: Option<&ServiceAccountInfo>) -> String {
+    fn cache_key(&self, kind: CacheKeyType, image: &str, account: Option<&ServiceAccountInfo>) -> CacheKey {
         let scope = match kind {
-            CacheKeyType::Image => image,
-            CacheKeyType::Registry => image.split('/').next().unwrap_or(image),
-            CacheKeyType::Global => "",
+            CacheKeyType::Image => Some(image),
+            CacheKeyType::Registry => image.split('/').next(),
+            CacheKeyType::Global => None,
         };
-        let Some(ServiceAccountInfo { uid, token, annotations }) = account else {
-            return scope.to_owned();
-        };
-
-        if self.caches_by_token() {
-            format!("{scope} {uid:?} {annotations:?} {token:?}")
-        } else {
-            format!("{scope} {uid:?} {annotations:?}")
-        }
+        let account = account.map(|account| AccountKey {
+            uid: account.uid.clone(),
+            annotations: account.annotations.clone(),
+            token: if self.caches_by_token() { Some(account.token.clone()) } else { None },
+        });
+        CacheKey { scope: scope.map(str::to_owned), account }
     }
 
     async fn request_credentials(
@@ -185,11 +208,14 @@ impl CredentialProviderPlugin {
         account: Option<&ServiceAccountInfo>,
     ) -> Result<CredentialProviderResponse, ProvideError> {
         let version = &self.provider.api_version;
-        let mut request = json!({"apiVersion": version, "kind": "CredentialProviderRequest", "image": image});
-        if let Some(account) = account {
-            request["serviceAccountToken"] = json!(account.token);
-            request["serviceAccountAnnotations"] = json!(account.annotations);
-        }
+        let request = CredentialProviderRequest {
+            api_version: version,
+            image,
+            kind: "CredentialProviderRequest",
+            service_account_annotations: account.map(|account| &account.annotations),
+            service_account_token: account.map(|account| account.token.as_str()),
+        };
+        let request = serde_json::to_string(&request).expect("a request consists of strings");
 
         let output = tokio::time::timeout(EXEC_TIMEOUT, self.run(format!("{request}\n")))
             .await

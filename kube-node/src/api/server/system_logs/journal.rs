@@ -1,5 +1,6 @@
 //! Reads the logs of services from the systemd journal, or from the files of those that it does not know.
 
+use std::io;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
@@ -23,9 +24,13 @@ pub(super) async fn service_logs(
     query: &LogQuery,
 ) -> Chunks {
     let units = match timeout(JOURNAL_TIMEOUT, journal_units(journalctl, services)).await {
-        Ok(Some(units)) => units,
-        Ok(None) | Err(_) => {
-            tracing::debug!("journalctl is missing or timed out, so only log files are searched");
+        Ok(Ok(units)) => units,
+        Ok(Err(error)) => {
+            tracing::debug!(%error, "failed to run journalctl, so only log files are searched");
+            Vec::new()
+        }
+        Err(_elapsed) => {
+            tracing::debug!("journalctl timed out, so only log files are searched");
             Vec::new()
         }
     };
@@ -34,10 +39,16 @@ pub(super) async fn service_logs(
 
     let mut parts = Vec::new();
     if !units.is_empty() {
-        let journal = read_journal(journalctl, &units, query)
-            .unwrap_or_else(|| one_chunk("\nerror: journal output not available\n".to_owned()));
-        parts.push(journal);
+        match read_journal(journalctl, &units, query) {
+            Ok(journal) => parts.push(journal),
+            Err(error) => {
+                tracing::debug!(%error, "failed to run journalctl, so the response lacks the journal");
+                parts.push(one_chunk("\nerror: journal output not available\n".to_owned()));
+            }
+        }
     }
+
+    // Only journalctl can apply a filter.
     if query.has_filter() && !others.is_empty() {
         parts.push(one_chunk(format!(
             "\noptions present and query resolved to log files for [{}]\ntry without specifying options\n",
@@ -51,10 +62,13 @@ pub(super) async fn service_logs(
     futures::stream::iter(parts).flatten().boxed()
 }
 
-/// Returns those of `services` that have entries in the journal, or `None` if there is no `journalctl`.
-async fn journal_units(journalctl: &Path, services: &[String]) -> Option<Vec<String>> {
+/// Returns those of `services` that have entries in the journal.
+async fn journal_units(journalctl: &Path, services: &[String]) -> io::Result<Vec<String>> {
     let mut child = spawn(journalctl, ["--field=_SYSTEMD_UNIT".to_owned()])?;
-    let mut lines = BufReader::new(child.stdout.take()?).lines();
+    let stdout = child.stdout.take().expect("stdout is piped");
+
+    // A read error ends the list, and the remaining services are looked up as files.
+    let mut lines = BufReader::new(stdout).lines();
     let mut units = Vec::new();
     while let Ok(Some(unit)) = lines.next_line().await {
         for service in services {
@@ -63,32 +77,34 @@ async fn journal_units(journalctl: &Path, services: &[String]) -> Option<Vec<Str
             }
         }
     }
-    Some(units)
+    Ok(units)
 }
 
-fn read_journal(journalctl: &Path, units: &[String], query: &LogQuery) -> Option<Chunks> {
+fn read_journal(journalctl: &Path, units: &[String], query: &LogQuery) -> io::Result<Chunks> {
     let format = ["--utc", "--no-pager", "--output=short-precise"].map(str::to_owned);
     let units = units.iter().map(|unit| format!("--unit={unit}"));
     let mut child = spawn(journalctl, format.into_iter().chain(units).chain(query.journal_arguments()))?;
-    let output = AsyncReadExt::chain(child.stdout.take()?, child.stderr.take()?);
+
+    let stdout = child.stdout.take().expect("stdout is piped");
+    let stderr = child.stderr.take().expect("stderr is piped");
+    let output = AsyncReadExt::chain(stdout, stderr);
+
     // The stream owns the process, which is killed at the timeout or when the client disconnects.
     let deadline = async move {
         sleep(JOURNAL_TIMEOUT).await;
         drop(child);
     };
-    Some(read_chunks(output).take_until(deadline).boxed())
+    Ok(read_chunks(output).take_until(deadline).boxed())
 }
 
-fn spawn(program: &Path, arguments: impl IntoIterator<Item = String>) -> Option<Child> {
-    let mut command = Command::new(program);
-    command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    match command.kill_on_drop(true).spawn() {
-        Ok(child) => Some(child),
-        Err(error) => {
-            tracing::debug!(program = %program.display(), %error, "failed to start a reader of the journal");
-            None
-        }
-    }
+fn spawn(program: &Path, arguments: impl IntoIterator<Item = String>) -> io::Result<Child> {
+    Command::new(program)
+        .args(arguments)
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
 }
 
 async fn read_log_file(root: &Path, service: &str) -> Chunks {
