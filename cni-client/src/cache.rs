@@ -43,12 +43,12 @@ pub(crate) struct CacheRecord {
     netns: PathBuf,
     cni_args: Option<Vec<(String, String)>>,
     capability_args: Option<Map<String, Value>>,
-    /// The CNI result, or `Null` until the `ADD` has succeeded.
-    pub(crate) result: Value,
+    /// The CNI result, or `None` until the `ADD` has succeeded.
+    pub(crate) result: Option<Value>,
 }
 
 impl CacheRecord {
-    fn new(network: &NetworkList, attachment: &Attachment, result: Value) -> Self {
+    fn new(network: &NetworkList, attachment: &Attachment, result: Option<Value>) -> Self {
         Self {
             kind: KIND.to_owned(),
             container_id: attachment.container_id.clone(),
@@ -68,9 +68,10 @@ impl CacheRecord {
         NetworkList::parse(&json).ok()
     }
 
+    /// Returns the public form of the record, or `None` if its network configuration cannot be decoded.
     pub(crate) fn to_cached(&self) -> Option<CachedAttachment> {
-        // The `Null` of an unfinished `ADD` is not a result.
-        let result = serde_json::from_value(self.result.clone()).ok();
+        // An attachment with a malformed result is listed too, because it still awaits its `DEL`.
+        let result = self.result.clone().and_then(|result| serde_json::from_value(result).ok());
         Some(CachedAttachment { network: self.network()?, attachment: self.attachment(), result })
     }
 
@@ -137,9 +138,9 @@ impl CacheFile {
 
     /// Writes the cache file atomically and durably. The file must survive a power loss, because IPAM leases
     /// are on disk too.
-    pub(crate) async fn write(&self, network: &NetworkList, result: &Value) -> Result<()> {
+    pub(crate) async fn write(&self, network: &NetworkList, result: Option<Value>) -> Result<()> {
         let context = format!("caching the result in {}", self.path.display());
-        let record = CacheRecord::new(network, &self.attachment, result.clone());
+        let record = CacheRecord::new(network, &self.attachment, result);
         let foreign = self.read_foreign(&self.path).await;
 
         let path = self.path.clone();

@@ -40,7 +40,7 @@ impl Client {
         self.find_plugins(network)?;
 
         let entry = CacheFile::new(&self.config, &network.name, attachment);
-        entry.write(network, &Value::Null).await?;
+        entry.write(network, None).await?;
 
         let added = self.try_add(network, attachment, &entry).await;
         if added.is_err()
@@ -83,7 +83,7 @@ impl Client {
                 .map_err(|e| run.invalid_output(format!("malformed result: {e}")))?;
             result = Some(output);
         }
-        entry.write(network, &result.unwrap_or_default()).await?;
+        entry.write(network, result).await?;
         Ok(parsed)
     }
 
@@ -103,10 +103,9 @@ impl Client {
             Some(record) => {
                 let CachedAdd { network, attachment, result } =
                     CachedAdd::restore(&record, network, attachment);
-                if result.is_null() {
-                    self.roll_back(&network, &attachment).await?;
-                } else {
-                    self.detach(&network, &attachment, Some(&result)).await?;
+                match result {
+                    Some(result) => self.detach(&network, &attachment, Some(&result)).await?,
+                    None => self.roll_back(&network, &attachment).await?,
                 }
             }
             None => self.detach(network, attachment, None).await?,
@@ -156,7 +155,7 @@ impl Client {
         }
 
         let record = CacheFile::new(&self.config, &network.name, attachment).read().await;
-        let Some(record) = record.filter(|record| !record.result.is_null()) else {
+        let Some(record) = record.filter(|record| record.result.is_some()) else {
             if !network.is_version_at_least("0.4.0") {
                 return Ok(());
             }
@@ -173,7 +172,7 @@ impl Client {
         }
 
         for plugin in &network.plugins {
-            let request = plugin.request(&network, Some(&attachment), Some(&result));
+            let request = plugin.request(&network, Some(&attachment), result.as_ref());
             self.run(&plugin.kind, CniCommand::Check, Some(&attachment), &request).await?;
         }
         Ok(())
@@ -232,8 +231,8 @@ impl Client {
 struct CachedAdd {
     network: NetworkList,
     attachment: Attachment,
-    /// `Null` if the `ADD` never succeeded.
-    result: Value,
+    /// `None` if the `ADD` never succeeded.
+    result: Option<Value>,
 }
 
 impl CachedAdd {
@@ -241,7 +240,7 @@ impl CachedAdd {
     /// may be gone.
     fn restore(record: &CacheRecord, network: &NetworkList, attachment: &Attachment) -> Self {
         let network = record.network().unwrap_or_else(|| network.clone());
-        let result = convert_result(record.result.clone(), &network.cni_version);
+        let result = record.result.clone().map(|result| convert_result(result, &network.cni_version));
         Self { network, attachment: record.restore_args(attachment), result }
     }
 }

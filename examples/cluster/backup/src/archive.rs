@@ -81,19 +81,24 @@ pub(super) fn unpack(path: &Path, identities: &[AgeIdentity], dest_dir: Option<&
     let plaintext: Box<dyn Read> =
         if is_encrypted { Box::new(encryption::decrypt(input, path, identities)?) } else { Box::new(input) };
 
-    let (manifest, hashes) = read_entries(plaintext, dest_dir).map_err(|error| {
-        // An error of the operating system, or a lack of space, is not the backup's fault.
-        if error.raw_os_error().is_some() || error.kind() == io::ErrorKind::StorageFull {
-            return Error::io_at(dest_dir.unwrap_or(path))(error);
+    let ArchiveContents { manifest_json, hashes } = match read_entries(plaintext, dest_dir) {
+        Ok(contents) => contents,
+        Err(error) if is_host_error(&error) => return Err(Error::io_at(dest_dir.unwrap_or(path))(error)),
+        Err(error) => {
+            return Err(Error::refused(path, format!("is truncated, damaged or no backup: {error}")));
         }
-        Error::refused(path, format!("is truncated, damaged or no backup: {error}"))
-    })?;
+    };
 
-    let manifest = parse_manifest(path, &manifest)?;
+    let manifest = parse_manifest(path, &manifest_json)?;
     if manifest.files != hashes || !hashes.contains_key(SNAPSHOT_FILE) {
         return Err(Error::refused(path, "is damaged: its files do not match their hashes"));
     }
     Ok(manifest)
+}
+
+/// Whether an error comes from the operating system or from a lack of space, and so is not the backup's fault.
+fn is_host_error(error: &io::Error) -> bool {
+    error.raw_os_error().is_some() || error.kind() == io::ErrorKind::StorageFull
 }
 
 fn parse_manifest(path: &Path, json: &[u8]) -> Result<Manifest> {
@@ -109,34 +114,46 @@ fn parse_manifest(path: &Path, json: &[u8]) -> Result<Manifest> {
     serde_json::from_value(manifest).map_err(|_| not_a_backup())
 }
 
-/// Reads the tar entries, and returns the manifest's bytes and the hashes of all other files.
-fn read_entries(
-    plaintext: impl Read,
-    dest_dir: Option<&Path>,
-) -> io::Result<(Vec<u8>, BTreeMap<String, String>)> {
+/// The unverified contents of an archive.
+struct ArchiveContents {
+    /// The manifest's bytes. An archive without one leaves them empty, which does not parse.
+    manifest_json: Vec<u8>,
+    /// The SHA-256 of each other file in hexadecimal, by name.
+    hashes: BTreeMap<String, String>,
+}
+
+/// Reads and hashes the tar entries. Extracts them into `dest_dir`, if given.
+fn read_entries(plaintext: impl Read, dest_dir: Option<&Path>) -> io::Result<ArchiveContents> {
     let allowance = Cell::new(MAX_HEADER_BYTES);
     let gzip = BufReader::with_capacity(BUFFER_BYTES, GzDecoder::new(plaintext));
     let mut tar = tar::Archive::new(HeaderLimit { inner: gzip, allowance: &allowance });
-    let mut manifest = Vec::new();
+
+    let mut manifest_json = Vec::new();
     let mut hashes = BTreeMap::new();
     let mut listed_bytes = 0;
     for entry in tar.entries()? {
         let entry = entry?;
+        // Until the next entry, the reader may consume this file and the headers that follow it.
         allowance.set(entry.size().saturating_add(MAX_HEADER_BYTES));
+
+        // An absolute path, a `..` or a link could lead out of `dest_dir`.
         let name = entry.path()?.into_owned();
         let is_safe_path = name.components().all(|part| matches!(part, Component::Normal(_)));
         if !is_safe_path || !entry.header().entry_type().is_file() {
             return Err(io::Error::other(format!("unexpected entry {}", name.display())));
         }
+
+        // The manifest lists each file's name and hash, so its size limit also bounds the number of files.
         listed_bytes += name.as_os_str().len() as u64 + HASH_BYTES;
         if listed_bytes > MAX_MANIFEST_BYTES {
             return Err(io::Error::other("it has more files than its manifest can list"));
         }
 
         if name == Path::new(MANIFEST_FILE) {
-            manifest = bounded::read_to_end(entry, MAX_MANIFEST_BYTES)?;
+            manifest_json = bounded::read_to_end(entry, MAX_MANIFEST_BYTES)?;
             continue;
         }
+
         let size = entry.size();
         let mut content = HashingReader::new(entry);
         match dest_dir {
@@ -148,11 +165,13 @@ fn read_entries(
         }
         hashes.insert(name.display().to_string(), content.into_hex_digest());
     }
+
     // Reads to the end, because gzip and age verify integrity only at the end of the stream.
     let mut gzip = tar.into_inner().inner;
     skip_padding(&mut gzip)?;
-    skip_padding(gzip.into_inner().into_inner())?;
-    Ok((manifest, hashes))
+    let plaintext = gzip.into_inner().into_inner();
+    skip_padding(plaintext)?;
+    Ok(ArchiveContents { manifest_json, hashes })
 }
 
 fn skip_padding(source: impl Read) -> io::Result<()> {
@@ -161,16 +180,20 @@ fn skip_padding(source: impl Read) -> io::Result<()> {
 
 /// Refuses a file that cannot fit, before it fills the disk of the data that it should replace.
 fn check_free_space(dir: &Path, name: &Path, size: u64) -> io::Result<()> {
+    const MIB: u64 = 1 << 20;
+
     let disk = rustix::fs::statvfs(dir)?;
+    let reports_size = disk.f_blocks > 0;
     // Only root can use the reserved blocks, so this errs on the side of trying.
     let free = disk.f_bfree.saturating_mul(disk.f_frsize);
-    if disk.f_blocks == 0 || size <= free {
+    if !reports_size || size <= free {
         return Ok(());
     }
 
-    let needed = size.div_ceil(1 << 20);
+    let needed_mib = size.div_ceil(MIB);
+    let free_mib = free / MIB;
     let cause =
-        format!("the backup's {} needs {needed} MiB, and {} MiB are free", name.display(), free >> 20);
+        format!("the backup's {} needs {needed_mib} MiB, and {free_mib} MiB are free", name.display());
     Err(io::Error::new(io::ErrorKind::StorageFull, cause))
 }
 

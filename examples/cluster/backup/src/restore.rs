@@ -12,7 +12,13 @@ use super::staging_dir::{StagingDir, StagingKind};
 use super::write::SETTINGS_FILES;
 use super::{Error, Manifest, Result, archive, encryption};
 
+/// The directory of the embedded store, into which every backup is restored.
 const STORE_DIR: &str = "store";
+/// The directory of the RocksDB store, which the restored store replaces too.
+const ROCKSDB_DIR: &str = "rocksdb";
+const PKI_DIR: &str = "pki";
+/// The settings file with the cluster's CIDRs.
+const RANGES_FILE: &str = "ranges.json";
 /// The key of the `default` namespace, in this API server's key layout and in upstream's, which it also
 /// reads. Every cluster's store has one of the two.
 const DEFAULT_NAMESPACE_KEYS: [&str; 2] =
@@ -157,7 +163,12 @@ impl Restore {
     /// # Errors
     /// Returns [`Error::Io`] if a file cannot be moved. The restore can then be retried.
     pub fn install(self, outdated: &[&str]) -> Result<Option<PathBuf>> {
-        self.install_entries(Some(STORE_DIR), &[outdated, &["rocksdb"]].concat())
+        let mut new = self.staged_settings();
+        new.push(STORE_DIR);
+
+        let mut outdated = outdated.to_vec();
+        outdated.push(ROCKSDB_DIR);
+        self.install_entries(&new, &outdated)
     }
 
     /// Like [`install`](Self::install), but moves no store in or out. It is for a caller that has copied the
@@ -166,21 +177,22 @@ impl Restore {
     /// # Errors
     /// Returns [`Error::Io`] if a file cannot be moved.
     pub fn install_without_store(self) -> Result<Option<PathBuf>> {
-        self.install_entries(None, &[])
+        let new = self.staged_settings();
+        self.install_entries(&new, &[])
     }
 
-    fn install_entries(mut self, store: Option<&str>, outdated: &[&str]) -> Result<Option<PathBuf>> {
-        let mut new: Vec<&str> =
-            SETTINGS_FILES.into_iter().chain(["pki"]).filter(|name| self.dir().join(name).exists()).collect();
-        if let Some(store) = store {
-            new.push(store);
-        }
+    /// Returns the names of the settings files and of the PKI, as far as the staging directory has them.
+    fn staged_settings(&self) -> Vec<&'static str> {
+        SETTINGS_FILES.into_iter().chain([PKI_DIR]).filter(|name| self.dir().join(name).exists()).collect()
+    }
 
+    /// Moves the staged entries `new` in, in order, after it has set aside `outdated` and those that they replace.
+    fn install_entries(mut self, new: &[&str], outdated: &[&str]) -> Result<Option<PathBuf>> {
         // In reverse order, the store is the first to move out and the last to move in.
         let mut old: Vec<&str> = new.iter().rev().copied().collect();
         old.extend_from_slice(outdated);
-        // If the backup has no `ranges.json`, the CIDRs are read from the restored store.
-        old.push("ranges.json");
+        // The old CIDRs go even if the backup has no such file. They are then read from the restored store.
+        old.push(RANGES_FILE);
         self.set_aside(&old)?;
 
         for name in new {

@@ -46,9 +46,27 @@ impl std::fmt::Debug for Bucket {
     }
 }
 
+/// Converts an error to an [`Error::Bucket`]. That variant has no source, so the root cause goes into its text.
 fn bucket_error(error: impl std::error::Error) -> Error {
-    let causes = std::iter::successors(error.source(), |cause| cause.source());
-    Error::Bucket(causes.last().map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}")))
+    let root_cause = std::iter::successors(error.source(), |cause| cause.source()).last();
+    match root_cause {
+        Some(cause) => Error::Bucket(format!("{error}: {cause}")),
+        None => Error::Bucket(error.to_string()),
+    }
+}
+
+/// Parses `http[s]://HOST/BUCKET[/PREFIX]` into the bucket and the key prefix, or returns `None` for another form.
+fn parse_url(url: &str, region: &str) -> Option<(rusty_s3::Bucket, String)> {
+    let uri: http::Uri = url.parse().ok()?;
+    let endpoint = format!("{}://{}", uri.scheme()?, uri.authority()?);
+
+    let mut segments = uri.path().split('/').filter(|segment| !segment.is_empty());
+    let name = segments.next()?.to_owned();
+    let prefix: String = segments.map(|segment| format!("{segment}/")).collect();
+
+    let bucket =
+        rusty_s3::Bucket::new(endpoint.parse().ok()?, UrlStyle::Path, name, region.to_owned()).ok()?;
+    Some((bucket, prefix))
 }
 
 impl Bucket {
@@ -64,30 +82,20 @@ impl Bucket {
         keys: (String, String, Option<String>),
         connect: impl FnOnce(kube::Config) -> kube::Result<Client>,
     ) -> Result<Self> {
-        let invalid_url = || Error::Bucket(format!("{url}: expected https://HOST/BUCKET[/PREFIX]"));
-        let uri: http::Uri = url.parse().map_err(|_| invalid_url())?;
-        let endpoint = format!(
-            "{}://{}",
-            uri.scheme().ok_or_else(invalid_url)?,
-            uri.authority().ok_or_else(invalid_url)?
-        );
-        let mut path = uri.path().split('/').filter(|part| !part.is_empty());
-        let name = path.next().ok_or_else(invalid_url)?.to_owned();
-        let bucket = rusty_s3::Bucket::new(
-            endpoint.parse().map_err(|_| invalid_url())?,
-            UrlStyle::Path,
-            name,
-            region.to_owned(),
-        );
-        let bucket = bucket.map_err(|_| invalid_url())?;
+        let Some((bucket, prefix)) = parse_url(url, region) else {
+            return Err(Error::Bucket(format!("{url}: expected https://HOST/BUCKET[/PREFIX]")));
+        };
+
         // Connects to the URL origin exactly as the request signature covers it, which omits a default port.
         let origin = bucket.base_url().origin().ascii_serialization();
-        let http = connect(kube::Config::new(origin.parse().map_err(bucket_error)?)).map_err(bucket_error)?;
+        let config = kube::Config::new(origin.parse().map_err(bucket_error)?);
+        let http = connect(config).map_err(bucket_error)?;
+
         let credentials = match keys {
             (key, secret, Some(token)) => Credentials::new_with_token(key, secret, token),
             (key, secret, None) => Credentials::new(key, secret),
         };
-        Ok(Self { http, bucket, prefix: path.map(|part| format!("{part}/")).collect(), credentials })
+        Ok(Self { http, bucket, prefix, credentials })
     }
 
     /// Uploads a backup file. The object appears atomically.
@@ -102,11 +110,14 @@ impl Bucket {
             .await?;
         let response = with_s3_namespace(&response, "InitiateMultipartUploadResult");
         let upload = CreateMultipartUpload::parse_response(&response).map_err(bucket_error)?;
+
         let result = self.put_parts(&key, upload.upload_id(), file).await;
         if result.is_err() {
-            // Ignores a failed abort, because the upload's error is more informative.
+            // A failed abort is only logged, because the upload's error is more informative.
             let abort = self.bucket.abort_multipart_upload(credentials, &key, upload.upload_id());
-            let _ = self.send(Method::DELETE, abort, Vec::new()).await;
+            if let Err(error) = self.send(Method::DELETE, abort, Vec::new()).await {
+                tracing::debug!(%name, %error, "failed to abort an S3 upload, so its parts may remain");
+            }
         }
         result
     }
@@ -212,18 +223,20 @@ impl Bucket {
             action.headers_mut().insert("content-md5", BASE64_STANDARD.encode(Md5::digest(&part)));
             let response = self.send(Method::PUT, action, part).await?;
             let etag = response.headers().get(http::header::ETAG).and_then(|etag| etag.to_str().ok());
-            etags.push(etag.ok_or_else(|| Error::Bucket("the answer has no ETag".into()))?.to_owned());
+            let Some(etag) = etag else { return Err(Error::Bucket("the answer has no ETag".into())) };
+            etags.push(etag.to_owned());
         }
+
         let complete =
             self.bucket.complete_multipart_upload(credentials, key, upload, etags.iter().map(String::as_str));
         let body = complete.clone().body().map_err(|error| Error::Bucket(error.to_string()))?;
         let response = self.send_for_text(Method::POST, complete, body.into_bytes()).await?;
+
         // CompleteMultipartUpload can report an error in the body of a 200 response.
         if response.contains("<Error>") {
-            Err(Error::Bucket(error_message(&response).to_owned()))
-        } else {
-            Ok(())
+            return Err(Error::Bucket(error_message(&response).to_owned()));
         }
+        Ok(())
     }
 
     async fn send_for_text<'a>(
@@ -266,8 +279,8 @@ impl Bucket {
 }
 
 async fn read_body(response: Response<Body>) -> Result<String> {
-    let body = timeout(REQUEST_TIMEOUT, Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect())
-        .await
-        .map_err(bucket_error)?;
-    Ok(String::from_utf8_lossy(&body.map_err(|error| bucket_error(&*error))?.to_bytes()).into_owned())
+    let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES);
+    let collected = timeout(REQUEST_TIMEOUT, body.collect()).await.map_err(bucket_error)?;
+    let bytes = collected.map_err(|error| bucket_error(&*error))?.to_bytes();
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }

@@ -39,7 +39,15 @@ pub struct Cluster {
     /// The stop token of each node that has been started, by name.
     pub(crate) running_nodes: Arc<Mutex<BTreeMap<String, CancellationToken>>>,
     /// Stops the cluster when the last clone is dropped. `None` if the caller provided the supervisor.
-    pub(crate) _stop: Option<Arc<[DropGuard; 2]>>,
+    pub(crate) _stop: Option<Arc<StopOnDrop>>,
+}
+
+/// The guards that stop a cluster which owns its supervisor.
+pub(crate) struct StopOnDrop {
+    /// Ends the clients' watches, and refuses their further requests.
+    pub(crate) _clients: DropGuard,
+    /// Shuts the components down.
+    pub(crate) _components: DropGuard,
 }
 
 impl Cluster {

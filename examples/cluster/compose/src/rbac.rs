@@ -2,16 +2,20 @@
 
 use std::time::Duration;
 
-use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding};
-use kube::api::{DeleteParams, DynamicObject};
-use kube::{Api, Client};
-use serde_json::{Value, json};
+use k8s_openapi::api::authorization::v1::{ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec};
+use k8s_openapi::api::rbac::v1::{
+    ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef, Subject,
+};
+use kube::api::{DeleteParams, DynamicObject, ObjectMeta};
+use kube::{Api, Client, ResourceExt};
+use kube_ctrl_informer::Field;
+use serde::Deserialize;
+use serde_json::to_value;
 
 use crate::Failure;
 use crate::objects::{all, apply};
 
 const RBAC_GROUP: &str = "rbac.authorization.k8s.io";
-pub(crate) const RBAC_API_VERSION: &str = "rbac.authorization.k8s.io/v1";
 /// The maximum number of SubjectAccessReview polls while waiting for a new permission to take effect.
 const MAX_ACCESS_REVIEW_POLLS: usize = 2_000;
 const ACCESS_REVIEW_INTERVAL: Duration = Duration::from_millis(5);
@@ -26,9 +30,10 @@ const ALL_CONTROLLERS_ROLE: &str = "controllers-of-one-process";
 /// Returns an error if an API request fails.
 pub async fn grant_cloud_controller_lease(admin: &Client) -> Result<(), Failure> {
     let mut lease = rule(&["get", "update"], "coordination.k8s.io", &["leases"]);
-    lease["resourceNames"] = json!(["cloud-controller-manager"]);
+    lease.resource_names = Some(strings(&["cloud-controller-manager"]));
 
-    let user = json!({"apiGroup": RBAC_GROUP, "kind": "User", "name": "system:kube-controller-manager"});
+    let mut user = subject("User", "system:kube-controller-manager");
+    user.api_group = Some(RBAC_GROUP.to_owned());
     grant(admin, "cluster:cloud-controller-manager-lease", &[lease], &user).await
 }
 
@@ -156,20 +161,12 @@ pub(crate) const METRICS_ACCOUNT: &str = "system:serviceaccount:kube-system:clus
 /// # Errors
 /// Returns an error if an API request fails or the permissions do not take effect.
 pub async fn grant_metrics(admin: &Client) -> Result<(), Failure> {
-    let reader = json!({
-        "apiVersion": RBAC_API_VERSION,
-        "kind": "ClusterRole",
-        "metadata": {
-            "name": "cluster:aggregated-metrics-reader",
-            "labels": {
-                "rbac.authorization.k8s.io/aggregate-to-admin": "true",
-                "rbac.authorization.k8s.io/aggregate-to-edit": "true",
-                "rbac.authorization.k8s.io/aggregate-to-view": "true",
-            },
-        },
-        "rules": [rule(&["get", "list", "watch"], "metrics.k8s.io", &["pods", "nodes"])],
-    });
-    apply(&all::<ClusterRole>(admin), &reader).await?;
+    let read_metrics = rule(&["get", "list", "watch"], "metrics.k8s.io", &["pods", "nodes"]);
+    let mut reader = cluster_role("cluster:aggregated-metrics-reader", vec![read_metrics]);
+    for target in ["admin", "edit", "view"] {
+        reader.labels_mut().insert(format!("{RBAC_GROUP}/aggregate-to-{target}"), "true".to_owned());
+    }
+    apply(&all::<ClusterRole>(admin), &to_value(reader)?).await?;
 
     let rules = [rule(&["get", "list"], "", &["nodes", "pods"]), rule(&["get"], "", &["nodes/proxy"])];
     grant(admin, "cluster:metrics", &rules, &account_subject("cluster-metrics")).await?;
@@ -206,13 +203,33 @@ async fn delete_if_exists(api: &Api<DynamicObject>, name: &str) -> Result<(), Fa
 /// The verbs that an informer needs.
 pub(crate) const LIST_WATCH: [&str; 2] = ["list", "watch"];
 
-pub(crate) fn rule(verbs: &[&str], group: &str, resources: &[&str]) -> Value {
-    json!({"verbs": verbs, "apiGroups": [group], "resources": resources})
+/// Returns the rule that allows `verbs` on all objects of `resources`.
+pub(crate) fn rule(verbs: &[&str], group: &str, resources: &[&str]) -> PolicyRule {
+    PolicyRule {
+        verbs: strings(verbs),
+        api_groups: Some(strings(&[group])),
+        resources: Some(strings(resources)),
+        ..PolicyRule::default()
+    }
+}
+
+pub(crate) fn strings(items: &[&str]) -> Vec<String> {
+    items.iter().copied().map(String::from).collect()
+}
+
+/// Returns the subject of a binding. The API server fills in its API group.
+pub(crate) fn subject(kind: &str, name: &str) -> Subject {
+    Subject { kind: kind.to_owned(), name: name.to_owned(), ..Subject::default() }
 }
 
 /// Returns the subject of a binding for a ServiceAccount in `kube-system`.
-pub(crate) fn account_subject(account: &str) -> Value {
-    json!({"kind": "ServiceAccount", "name": account, "namespace": "kube-system"})
+pub(crate) fn account_subject(account: &str) -> Subject {
+    Subject { namespace: Some("kube-system".to_owned()), ..subject("ServiceAccount", account) }
+}
+
+/// Returns the subject of a binding for all nodes.
+pub(crate) fn nodes_subject() -> Subject {
+    subject("Group", "system:nodes")
 }
 
 /// Returns the user name of a ServiceAccount in `kube-system`.
@@ -220,29 +237,56 @@ pub(crate) fn account_user(account: &str) -> String {
     format!("system:serviceaccount:kube-system:{account}")
 }
 
+pub(crate) fn role(name: &str, rules: Vec<PolicyRule>) -> Role {
+    Role { metadata: named(name), rules: Some(rules) }
+}
+
+/// Returns the RoleBinding that grants the Role of the same name to `subjects`.
+pub(crate) fn role_binding(name: &str, subjects: Vec<Subject>) -> RoleBinding {
+    RoleBinding { metadata: named(name), role_ref: role_ref("Role", name), subjects: Some(subjects) }
+}
+
+fn cluster_role(name: &str, rules: Vec<PolicyRule>) -> ClusterRole {
+    ClusterRole { metadata: named(name), rules: Some(rules), aggregation_rule: None }
+}
+
+fn role_ref(kind: &str, name: &str) -> RoleRef {
+    RoleRef { api_group: Field::of(RBAC_GROUP.to_owned()), kind: kind.to_owned(), name: name.to_owned() }
+}
+
+fn named(name: &str) -> ObjectMeta {
+    ObjectMeta { name: Some(name.to_owned()), ..ObjectMeta::default() }
+}
+
 /// Applies a ClusterRole with `rules`, and a ClusterRoleBinding that binds it to `subject`.
 pub(crate) async fn grant(
     admin: &Client,
     name: &str,
-    rules: &[Value],
-    subject: &Value,
+    rules: &[PolicyRule],
+    subject: &Subject,
 ) -> Result<(), Failure> {
-    let role = json!({
-        "apiVersion": RBAC_API_VERSION,
-        "kind": "ClusterRole",
-        "metadata": {"name": name},
-        "rules": rules,
-    });
+    let role = to_value(cluster_role(name, rules.to_vec()))?;
     apply(&all::<ClusterRole>(admin), &role).await?;
 
-    let binding = json!({
-        "apiVersion": RBAC_API_VERSION,
-        "kind": "ClusterRoleBinding",
-        "metadata": {"name": name},
-        "roleRef": {"apiGroup": RBAC_GROUP, "kind": "ClusterRole", "name": name},
-        "subjects": [subject],
-    });
+    let binding = to_value(ClusterRoleBinding {
+        metadata: named(name),
+        role_ref: role_ref("ClusterRole", name),
+        subjects: Some(vec![subject.clone()]),
+    })?;
     apply(&all::<ClusterRoleBinding>(admin), &binding).await
+}
+
+/// The part of an answered SubjectAccessReview that holds the decision.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct AnsweredReview {
+    status: ReviewStatus,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ReviewStatus {
+    allowed: bool,
 }
 
 /// Polls a SubjectAccessReview until a newly granted permission takes effect, usually within a few milliseconds.
@@ -252,14 +296,24 @@ pub(crate) async fn wait_until_allowed(
     verb: &str,
     resource: &str,
 ) -> Result<(), Failure> {
-    let spec = json!({"user": user, "resourceAttributes": {"verb": verb, "resource": resource}});
-    let review =
-        json!({"apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview", "spec": spec});
+    let attributes = ResourceAttributes {
+        verb: Some(verb.to_owned()),
+        resource: Some(resource.to_owned()),
+        ..ResourceAttributes::default()
+    };
+    let spec = SubjectAccessReviewSpec {
+        user: Some(user.to_owned()),
+        resource_attributes: Some(attributes),
+        ..SubjectAccessReviewSpec::default()
+    };
+    let review = serde_json::to_vec(&SubjectAccessReview { spec, ..SubjectAccessReview::default() })?;
+
     for _ in 0..MAX_ACCESS_REVIEW_POLLS {
         let request = http::Request::post("/apis/authorization.k8s.io/v1/subjectaccessreviews")
             .header(http::header::CONTENT_TYPE, "application/json")
-            .body(review.to_string().into_bytes())?;
-        if admin.request::<Value>(request).await?["status"]["allowed"] == true {
+            .body(review.clone())?;
+        let answer: AnsweredReview = admin.request(request).await?;
+        if answer.status.allowed {
             return Ok(());
         }
         tokio::time::sleep(ACCESS_REVIEW_INTERVAL).await;

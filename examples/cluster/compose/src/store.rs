@@ -30,13 +30,19 @@ const MAX_DISK_RESERVE_BYTES: u64 = 128 << 20;
 /// Returns the configuration of an `EmbeddedStore` or `MemoryStore` for a cluster. When such a store or its disk is full,
 /// the control plane keeps running, and objects can still be deleted. `quota` is in bytes; by default it follows the memory.
 pub fn config(quota: Option<u64>) -> Config {
-    let defaults = Config { quota_bytes: quota.unwrap_or(0), ..Config::default() };
+    /// The value of [`Config::quota_bytes`] with which the store derives its quota from the memory.
+    const AUTOMATIC_QUOTA: u64 = 0;
+    /// The largest share of the quota that the history may have, in eighths.
+    const MAX_HISTORY_EIGHTHS: u64 = 5;
+
+    let defaults = Config { quota_bytes: quota.unwrap_or(AUTOMATIC_QUOTA), ..Config::default() };
+    // A history that is smaller than the quota does not count against it, so rewrites cannot fill the store.
+    let history_limit = defaults.quota() / 8 * MAX_HISTORY_EIGHTHS;
     Config {
         quota_reserve_bytes: RESERVE_BYTES,
         quota_reserve_prefixes: RESERVE_PREFIXES.map(String::from).into(),
         is_marked_for_deletion: has_deletion_timestamp,
-        // A history that is smaller than the quota does not count against it, so rewrites cannot fill the store.
-        max_history_bytes: defaults.max_history_bytes.min(defaults.quota() / 8 * 5),
+        max_history_bytes: defaults.max_history_bytes.min(history_limit),
         disk_reserve_bytes: defaults.quota().clamp(MIN_DISK_RESERVE_BYTES, MAX_DISK_RESERVE_BYTES),
         ..defaults
     }

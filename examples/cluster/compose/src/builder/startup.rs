@@ -16,6 +16,7 @@ use super::Builder;
 use super::credentials::{PLACEHOLDER_ROOT_CA, random_key, with_default_key};
 use super::election::ElectedComponent;
 use crate::clients::{self, ClientFactory, IN_MEMORY_PROVISIONER_ACCOUNT};
+use crate::cluster::StopOnDrop;
 use crate::component_status::ComponentStatuses;
 use crate::defaults::ClusterDefaults;
 use crate::kubelets::{KubeletConnector, RemoteKubeletConnector};
@@ -59,7 +60,10 @@ impl StartingCluster {
         if builder.supervisor.is_none() {
             let dropped = CancellationToken::new();
             transport = clients::until_dropped(transport, dropped.clone());
-            stop_on_drop = Some(Arc::new([dropped.drop_guard(), supervisor.shutdown().drop_guard()]));
+            stop_on_drop = Some(Arc::new(StopOnDrop {
+                _clients: dropped.drop_guard(),
+                _components: supervisor.shutdown().drop_guard(),
+            }));
         }
         if let Some(wrap) = builder.transport.take() {
             transport = wrap(transport);

@@ -6,12 +6,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Node, Pod};
-use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::api::discovery::v1::{
+    Endpoint, EndpointConditions, EndpointHints, EndpointPort, EndpointSlice, ForNode,
+};
 use kube::Client;
-use kube::api::{Patch, PatchParams};
+use kube::api::{DynamicObject, ObjectMeta, Patch, PatchParams};
 use kube_ctrl_informer::outage::{self, Outage};
-use kube_ctrl_informer::{Source, WatchedMap, seed_for};
-use serde_json::{Value, json};
+use kube_ctrl_informer::{Field, Source, WatchedMap, seed_for};
+use serde_json::to_value;
 
 use crate::endpoint_address::{endpoint_addresses, is_node_ready};
 use crate::{Failure, objects};
@@ -58,21 +60,23 @@ struct DnsPod {
 
 /// One endpoint of the slice. Endpoints are sorted, so that all control plane nodes write an identical slice.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Endpoint<'n> {
+struct DnsEndpoint<'n> {
     node: &'n str,
     address: IpAddr,
     is_ready: bool,
 }
 
-impl Endpoint<'_> {
-    fn to_json(&self) -> Value {
-        json!({
-            "addresses": [self.address],
-            "nodeName": self.node,
-            "conditions": {"ready": self.is_ready},
-            // The hint makes each node query its own server.
-            "hints": {"forNodes": [{"name": self.node}]},
-        })
+impl DnsEndpoint<'_> {
+    fn to_endpoint(&self) -> Endpoint {
+        // The hint makes each node query its own server.
+        let for_nodes = vec![ForNode { name: self.node.to_owned() }];
+        Endpoint {
+            addresses: vec![self.address.to_string()],
+            node_name: Some(self.node.to_owned()),
+            conditions: Some(EndpointConditions { ready: Some(self.is_ready), ..Default::default() }),
+            hints: Some(EndpointHints { for_nodes: Some(for_nodes), for_zones: None }),
+            ..Endpoint::default()
+        }
     }
 }
 
@@ -90,24 +94,26 @@ impl DnsEndpointsReconciler {
     /// until [`run`](Self::run) has listed the nodes, because the other servers are still serving.
     pub(super) async fn create_if_missing(&self, client: &Client) -> Result<(), Failure> {
         let slices = objects::namespaced::<EndpointSlice>(client, "kube-system");
-        objects::ensure(&slices, self.desired_slice(&DnsServersByNode::new(), &[])).await
+        let slice = to_value(self.desired_slice(&DnsServersByNode::new(), &[]))?;
+        objects::ensure(&slices, slice).await
     }
 
     /// Creates or updates the EndpointSlice, unless it already matches the known servers.
-    async fn sync(&self, client: &Client, slice: Value) -> Result<(), Failure> {
+    async fn sync(&self, client: &Client, slice: EndpointSlice) -> Result<(), Failure> {
         let slices = objects::namespaced::<EndpointSlice>(client, "kube-system");
         let Some(stored) = slices.get_opt(SLICE_NAME).await? else {
-            objects::create(&slices, slice).await?;
+            objects::create(&slices, to_value(slice)?).await?;
             return Ok(());
         };
 
-        if stored.data["endpoints"] != slice["endpoints"] || stored.data["ports"] != slice["ports"] {
-            slices.patch(SLICE_NAME, &PatchParams::default(), &Patch::Merge(slice)).await?;
+        if !is_up_to_date(stored, &slice) {
+            let patch = Patch::Merge(to_value(slice)?);
+            slices.patch(SLICE_NAME, &PatchParams::default(), &patch).await?;
         }
         Ok(())
     }
 
-    fn desired_slice(&self, servers: &DnsServersByNode, pods: &[DnsPod]) -> Value {
+    fn desired_slice(&self, servers: &DnsServersByNode, pods: &[DnsPod]) -> EndpointSlice {
         // A slice has one port for all endpoints, so it lists either pods or nodes.
         let mut endpoints = self.pod_endpoints(pods);
         let mut port = POD_PORT;
@@ -117,53 +123,50 @@ impl DnsEndpointsReconciler {
         }
         endpoints.sort_unstable();
 
-        let endpoints: Vec<Value> = endpoints.iter().map(Endpoint::to_json).collect();
+        let endpoints: Vec<Endpoint> = endpoints.iter().map(DnsEndpoint::to_endpoint).collect();
         let address_type = if self.local_ip.is_ipv4() { "IPv4" } else { "IPv6" };
-        json!({
-            "apiVersion": "discovery.k8s.io/v1",
-            "kind": "EndpointSlice",
-            "metadata": {
-                "name": SLICE_NAME,
-                "labels": {
-                    "kubernetes.io/service-name": "kube-dns",
-                    "endpointslice.kubernetes.io/managed-by": "cluster",
-                },
+        let labels = BTreeMap::from([
+            ("kubernetes.io/service-name".to_owned(), "kube-dns".to_owned()),
+            ("endpointslice.kubernetes.io/managed-by".to_owned(), "cluster".to_owned()),
+        ]);
+        EndpointSlice {
+            metadata: ObjectMeta {
+                name: Some(SLICE_NAME.to_owned()),
+                labels: Some(labels),
+                ..ObjectMeta::default()
             },
-            "addressType": address_type,
-            "endpoints": endpoints,
-            "ports": [
-                {"name": "dns", "port": port, "protocol": "UDP"},
-                {"name": "dns-tcp", "port": port, "protocol": "TCP"},
-            ],
-        })
+            address_type: address_type.to_owned(),
+            endpoints: Field::of(endpoints),
+            ports: Some(vec![endpoint_port("dns", "UDP", port), endpoint_port("dns-tcp", "TCP", port)]),
+        }
     }
 
     fn has_local_family(&self, address: IpAddr) -> bool {
         address.is_ipv4() == self.local_ip.is_ipv4()
     }
 
-    fn pod_endpoints<'n>(&self, pods: &'n [DnsPod]) -> Vec<Endpoint<'n>> {
+    fn pod_endpoints<'n>(&self, pods: &'n [DnsPod]) -> Vec<DnsEndpoint<'n>> {
         let mut endpoints = Vec::new();
         for pod in pods {
             if let Some(&address) = pod.addresses.iter().find(|address| self.has_local_family(**address)) {
-                endpoints.push(Endpoint { node: &pod.node, address, is_ready: true });
+                endpoints.push(DnsEndpoint { node: &pod.node, address, is_ready: true });
             }
         }
         endpoints.truncate(MAX_ENDPOINTS);
         endpoints
     }
 
-    fn node_endpoints<'n>(&'n self, servers: &'n DnsServersByNode) -> Vec<Endpoint<'n>> {
+    fn node_endpoints<'n>(&'n self, servers: &'n DnsServersByNode) -> Vec<DnsEndpoint<'n>> {
         // The local server is running whatever its Node says, because its process writes the slice.
-        let mut endpoints = vec![Endpoint { node: &self.local_node, address: self.local_ip, is_ready: true }];
+        let local = DnsEndpoint { node: &self.local_node, address: self.local_ip, is_ready: true };
+        let mut endpoints = vec![local];
 
         for (node, server) in servers {
+            // All endpoints of a slice share its address family and its port.
             let address = server.address.ip();
-            if *node != self.local_node
-                && self.has_local_family(address)
-                && server.address.port() == self.port
-            {
-                endpoints.push(Endpoint { node, address, is_ready: server.is_ready });
+            let fits_slice = self.has_local_family(address) && server.address.port() == self.port;
+            if *node != self.local_node && fits_slice {
+                endpoints.push(DnsEndpoint { node, address, is_ready: server.is_ready });
             }
         }
         endpoints.truncate(MAX_ENDPOINTS);
@@ -207,6 +210,22 @@ impl DnsEndpointsReconciler {
     }
 }
 
+fn endpoint_port(name: &str, protocol: &str, port: u16) -> EndpointPort {
+    EndpointPort {
+        name: Some(name.to_owned()),
+        port: Some(port.into()),
+        protocol: Some(protocol.to_owned()),
+        app_protocol: None,
+    }
+}
+
+/// Whether the stored slice has the desired endpoints and ports. One that does not parse needs a repair too.
+fn is_up_to_date(stored: DynamicObject, desired: &EndpointSlice) -> bool {
+    serde_json::from_value::<EndpointSlice>(stored.data)
+        .is_ok_and(|stored| stored.endpoints == desired.endpoints && stored.ports == desired.ports)
+}
+
+/// Waits until the pods that serve DNS change. Returns `None` at once if they are not watched.
 async fn changed_pods(watch: Option<&mut WatchedMap<Pod, DnsPod>>) -> Option<Vec<DnsPod>> {
     Some(watch?.changed(None).await.values().cloned().collect())
 }
@@ -237,6 +256,8 @@ fn dns_server_of_node(node: &Node) -> Option<NodeDnsServer> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
 
     const LOCAL_IP: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 10));
@@ -256,7 +277,7 @@ mod tests {
         let slice =
             DnsEndpointsReconciler::new("one".into(), (LOCAL_IP, 10053).into()).desired_slice(&servers, &[]);
         let endpoint = |(name, address, ready): &(&str, &str, bool)| json!({"addresses": [address], "nodeName": name, "conditions": {"ready": ready}, "hints": {"forNodes": [{"name": name}]}});
-        assert_eq!(slice["endpoints"], expected.iter().map(endpoint).collect::<Value>());
+        assert_eq!(json!(slice.endpoints), expected.iter().map(endpoint).collect::<Value>());
     }
 
     #[test]
@@ -271,7 +292,7 @@ mod tests {
             let pod = ready_pod(&serde_json::from_value(pod).unwrap());
 
             let reconciler = DnsEndpointsReconciler::new("one".into(), (LOCAL_IP, 10053).into());
-            let slice = reconciler.desired_slice(&DnsServersByNode::new(), pod.as_slice());
+            let slice = json!(reconciler.desired_slice(&DnsServersByNode::new(), pod.as_slice()));
             assert_eq!(json!([slice["endpoints"][0]["addresses"][0], slice["ports"][0]["port"]]), expected);
         }
     }

@@ -3,16 +3,18 @@
 mod endpoints;
 mod rbac;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
 use futures::FutureExt;
 use ipnet::IpNet;
-use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::Client;
+use kube::api::ObjectMeta;
 use kube_netproxy::dns::{Config, Dns as Server};
 use kube_netproxy::internal::dns::with_cluster_clients;
-use serde_json::json;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -192,17 +194,14 @@ fn bind_error(address: SocketAddr, error: &std::io::Error) -> Error {
 }
 
 /// Reconciles the role, the Service and the EndpointSlice of cluster DNS.
-async fn install(
-    assembly: &ComponentAssembler,
-    service: Option<serde_json::Value>,
-    endpoints: DnsEndpointsReconciler,
-) {
+async fn install(assembly: &ComponentAssembler, service: Option<Service>, endpoints: DnsEndpointsReconciler) {
     assembly
         .reconcile(
             "the role of cluster DNS",
             |admin| async move { rbac::grant_config_map_access(&admin).await },
         )
         .await;
+
     let Some(service) = service else { return };
     let own = endpoints.clone();
     assembly
@@ -213,28 +212,39 @@ async fn install(
     assembly.supervisor.spawn_until_shutdown("cluster DNS", endpoints.run(assembly.admin()));
 }
 
+/// Creates the Service and the EndpointSlice if they are missing. Tries the slice even if the Service is rejected.
 async fn create_dns_objects(
     admin: Client,
-    service: serde_json::Value,
+    service: Service,
     endpoints: DnsEndpointsReconciler,
 ) -> Result<(), Failure> {
+    let service = serde_json::to_value(service)?;
     let created = objects::ensure(&objects::namespaced::<Service>(&admin, "kube-system"), service).await;
     created.and(endpoints.create_if_missing(&admin).await)
 }
 
-fn dns_service(ip: IpAddr, port: u16) -> serde_json::Value {
-    json!({
-        "apiVersion": "v1",
-        "kind": "Service",
-        "metadata": {"name": "kube-dns", "labels": {"k8s-app": "kube-dns"}},
-        "spec": {
-            "clusterIP": ip,
-            "ports": [
-                {"name": "dns", "port": 53, "protocol": "UDP", "targetPort": port},
-                {"name": "dns-tcp", "port": 53, "protocol": "TCP", "targetPort": port},
-            ],
-        },
-    })
+/// Returns the Service `kube-dns`. It has no selector, because [`DnsEndpointsReconciler`] writes its endpoints.
+fn dns_service(ip: IpAddr, server_port: u16) -> Service {
+    let metadata = ObjectMeta {
+        name: Some("kube-dns".to_owned()),
+        labels: Some(BTreeMap::from([("k8s-app".to_owned(), "kube-dns".to_owned())])),
+        ..ObjectMeta::default()
+    };
+    let ports = vec![service_port("dns", "UDP", server_port), service_port("dns-tcp", "TCP", server_port)];
+    let spec = ServiceSpec { cluster_ip: Some(ip.to_string()), ports: Some(ports), ..ServiceSpec::default() };
+    Service { metadata, spec: Some(spec), status: None }
+}
+
+fn service_port(name: &str, protocol: &str, server_port: u16) -> ServicePort {
+    const DNS_PORT: i32 = 53;
+
+    ServicePort {
+        name: Some(name.to_owned()),
+        port: DNS_PORT,
+        protocol: Some(protocol.to_owned()),
+        target_port: Some(IntOrString::Int(server_port.into())),
+        ..ServicePort::default()
+    }
 }
 
 impl fmt::Debug for ClusterDnsServer {

@@ -6,11 +6,11 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
 use kube::Client;
 use kube::api::ListParams;
-use serde_json::json;
+use serde_json::to_value;
 
 use crate::Failure;
 use crate::objects::{apply, ensure, namespaced};
-use crate::rbac::{DNS_ACCOUNT, RBAC_API_VERSION};
+use crate::rbac::{self, DNS_ACCOUNT, LIST_WATCH, rule};
 
 /// The name of the DNS ConfigMap in `kube-system`.
 pub(super) const CONFIG_MAP: &str = "kube-dns";
@@ -24,27 +24,14 @@ const GRANT_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 /// Allows the DNS servers of all nodes to list and watch the DNS ConfigMaps, and to report their problems.
 pub(super) async fn grant_config_map_access(admin: &Client) -> Result<(), Failure> {
     let name = "cluster:dns-settings";
-    let role = json!({
-        "apiVersion": RBAC_API_VERSION,
-        "kind": "Role",
-        "metadata": {"name": name},
-        "rules": [
-            {
-                "verbs": ["list", "watch"],
-                "apiGroups": [""],
-                "resources": ["configmaps"],
-                "resourceNames": [CONFIG_MAP, CUSTOM_CONFIG_MAP],
-            },
-            {"verbs": ["create", "patch"], "apiGroups": [""], "resources": ["events"]},
-        ],
-    });
-    let binding = json!({
-        "apiVersion": RBAC_API_VERSION,
-        "kind": "RoleBinding",
-        "metadata": {"name": name},
-        "roleRef": {"kind": "Role", "name": name},
-        "subjects": [{"kind": "User", "name": DNS_ACCOUNT}, {"kind": "Group", "name": "system:nodes"}],
-    });
+    let mut read_settings = rule(&LIST_WATCH, "", &["configmaps"]);
+    read_settings.resource_names = Some(rbac::strings(&[CONFIG_MAP, CUSTOM_CONFIG_MAP]));
+    let write_events = rule(&["create", "patch"], "", &["events"]);
+    let role = to_value(rbac::role(name, vec![read_settings, write_events]))?;
+
+    // The DNS server of a worker uses its node's client.
+    let subjects = vec![rbac::subject("User", DNS_ACCOUNT), rbac::nodes_subject()];
+    let binding = to_value(rbac::role_binding(name, subjects))?;
 
     apply(&namespaced::<Role>(admin, "kube-system"), &role).await?;
     ensure(&namespaced::<RoleBinding>(admin, "kube-system"), binding).await

@@ -4,16 +4,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
+use k8s_openapi::api::rbac::v1::{PolicyRule, Role, RoleBinding};
 use kube::api::ListParams;
 use kube::{Client, ResourceExt};
 use kube_ctrl_informer::Key;
 use kube_ctrl_informer::outage::{self, Outage};
-use serde_json::{Value, json};
+use serde_json::{json, to_value};
 use tokio::sync::watch;
 
 use super::peers::WorkerAccess;
-use crate::rbac::{self, LIST_WATCH, RBAC_API_VERSION, rule};
+use crate::rbac::{self, LIST_WATCH, nodes_subject, rule};
 use crate::{Failure, objects};
 
 pub(super) const SECRETS: SharedResource =
@@ -32,17 +32,14 @@ pub(super) struct SharedResource {
     role: &'static str,
 }
 
-fn nodes_subject() -> Value {
-    json!({"kind": "Group", "name": "system:nodes"})
-}
-
 /// Allows the proxy to manage the LoadBalancer Service and EndpointSlices of each Gateway.
 pub(super) async fn grant_gateway_addresses(admin: &Client) -> Result<(), Failure> {
-    let rule = json!({
-        "verbs": ["create", "patch", "delete"],
-        "apiGroups": ["", "discovery.k8s.io"],
-        "resources": ["services", "endpointslices"],
-    });
+    let rule = PolicyRule {
+        verbs: rbac::strings(&["create", "patch", "delete"]),
+        api_groups: Some(rbac::strings(&["", "discovery.k8s.io"])),
+        resources: Some(rbac::strings(&["services", "endpointslices"])),
+        ..PolicyRule::default()
+    };
     rbac::grant(admin, "cluster:gateway-addresses", &[rule], &rbac::account_subject(rbac::INGRESS)).await?;
     rbac::wait_until_allowed(admin, &rbac::account_user(rbac::INGRESS), "create", "services").await
 }
@@ -114,17 +111,18 @@ async fn sync_roles(admin: &Client, resource: SharedResource, used: BTreeSet<Key
 
     let mut result = Ok(());
     for (namespace, names) in names_by_namespace {
-        let mut read = rule(&LIST_WATCH, "", &[resource.name]);
-        read["resourceNames"] = json!(names);
-        let rules = json!([read]);
+        let is_unused = names.is_empty();
+        let rules =
+            vec![PolicyRule { resource_names: Some(names), ..rule(&LIST_WATCH, "", &[resource.name]) }];
 
         let stored = roles.iter().find(|role| role.metadata.namespace.as_ref() == Some(&namespace));
-        if stored.is_some_and(|role| role.data["rules"] == rules) && bound.contains(&namespace) {
+        let has_same_rules = stored.is_some_and(|role| role.data["rules"] == json!(rules));
+        if has_same_rules && bound.contains(&namespace) {
             continue;
         }
 
         // A rule with empty `resourceNames` would match all objects.
-        let written = if names.is_empty() {
+        let written = if is_unused {
             delete_role(admin, &namespace, resource.role).await
         } else {
             put_role(admin, &namespace, resource.role, rules).await
@@ -135,18 +133,16 @@ async fn sync_roles(admin: &Client, resource: SharedResource, used: BTreeSet<Key
 }
 
 /// Writes a Role, and the RoleBinding that grants it to all nodes.
-async fn put_role(admin: &Client, namespace: &str, name: &str, rules: Value) -> Result<(), Failure> {
-    let role =
-        json!({"apiVersion": RBAC_API_VERSION, "kind": "Role", "metadata": {"name": name}, "rules": rules});
+async fn put_role(
+    admin: &Client,
+    namespace: &str,
+    name: &str,
+    rules: Vec<PolicyRule>,
+) -> Result<(), Failure> {
+    let role = to_value(rbac::role(name, rules))?;
     objects::put(&objects::namespaced::<Role>(admin, namespace), role).await?;
 
-    let binding = json!({
-        "apiVersion": RBAC_API_VERSION,
-        "kind": "RoleBinding",
-        "metadata": {"name": name},
-        "roleRef": {"kind": "Role", "name": name},
-        "subjects": [nodes_subject()],
-    });
+    let binding = to_value(rbac::role_binding(name, vec![nodes_subject()]))?;
     objects::put(&objects::namespaced::<RoleBinding>(admin, namespace), binding).await
 }
 

@@ -2,11 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::api::core::v1::{Node, NodeSpec, NodeStatus, Taint};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity as QuantityText;
+use kube::api::ObjectMeta;
 use kube_api_values::quantity::Quantity;
 use serde_json::{Value, json};
 
 use crate::{Error, Result};
 
+const ATTACH_DETACH_ANNOTATION: &str = "volumes.kubernetes.io/controller-managed-attach-detach";
 /// The resources whose capacity the kubelet reports. All others are extended resources.
 const KUBELET_RESOURCES: [&str; 4] = ["cpu", "memory", "ephemeral-storage", "pods"];
 /// The labels that the kubelet sets by default.
@@ -62,7 +66,7 @@ impl NodeConfig {
     }
 
     pub(super) fn has_taint(&self, key: &str) -> bool {
-        self.taints.iter().any(|taint| parse_taint(taint)["key"] == key)
+        self.taints.iter().any(|taint| parse_taint(taint).key == key)
     }
 
     /// Sets the capacity that the kubelet reports, and the default labels that this node overrides.
@@ -100,27 +104,38 @@ impl NodeConfig {
     /// Returns the Node that an administrator creates before the kubelet registers, or `None` if the kubelet's
     /// own Node is enough.
     pub(super) fn object(&self) -> Option<Value> {
-        let mut extended = self.capacity.clone();
-        extended.retain(|resource, _| !KUBELET_RESOURCES.contains(&resource.as_str()));
+        let extended: BTreeMap<String, QuantityText> = self
+            .capacity
+            .iter()
+            .filter(|(resource, _)| !KUBELET_RESOURCES.contains(&resource.as_str()))
+            .map(|(resource, amount)| (resource.clone(), QuantityText(amount.clone())))
+            .collect();
         if self.labels.is_empty() && self.taints.is_empty() && extended.is_empty() {
             return None;
         }
 
-        let taints: Vec<_> = self.taints.iter().map(|taint| parse_taint(taint)).collect();
-        let annotations = json!({"volumes.kubernetes.io/controller-managed-attach-detach": "true"});
-        Some(json!({
-            "apiVersion": "v1",
-            "kind": "Node",
-            "metadata": {"name": self.name, "labels": self.labels, "annotations": annotations},
-            "spec": {"taints": taints},
-            "status": {"capacity": extended, "allocatable": extended},
-        }))
+        let metadata = ObjectMeta {
+            name: Some(self.name.clone()),
+            labels: Some(self.labels.clone()),
+            annotations: Some(BTreeMap::from([(ATTACH_DETACH_ANNOTATION.to_owned(), "true".to_owned())])),
+            ..ObjectMeta::default()
+        };
+        let taints = self.taints.iter().map(|taint| parse_taint(taint)).collect();
+        let spec = NodeSpec { taints: Some(taints), ..NodeSpec::default() };
+        let status = NodeStatus {
+            capacity: Some(extended.clone()),
+            allocatable: Some(extended),
+            ..NodeStatus::default()
+        };
+
+        let node = Node { metadata, spec: Some(spec), status: Some(status) };
+        Some(json!(node))
     }
 }
 
 /// Splits a taint into its fields, which the API server validates.
-fn parse_taint(text: &str) -> Value {
+fn parse_taint(text: &str) -> Taint {
     let (pair, effect) = text.split_once(':').unwrap_or((text, ""));
     let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-    json!({"key": key, "value": value, "effect": effect})
+    Taint { key: key.to_owned(), value: Some(value.to_owned()), effect: effect.to_owned(), time_added: None }
 }

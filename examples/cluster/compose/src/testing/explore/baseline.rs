@@ -14,7 +14,7 @@ use super::lifecycle::{Caches, Lifecycles};
 use super::random::{RandomValues, Strings};
 use super::reverts::Reverts;
 use super::snapshot::{Difference, Snapshot, normalize_key};
-use super::state::{CLAIMS, ObjectKey};
+use super::state::{CLAIMS, ObjectKey, uid};
 
 /// Resources in which built-in components keep history or allocations. They are compared only if the operator
 /// itself writes them.
@@ -109,8 +109,7 @@ impl<'a> Baseline<'a> {
         let mut differences = Vec::new();
         for (key, claim) in self.state.entries(CLAIMS) {
             // Both runs have the same seed, so a PVC that was created before the perturbation has the same UID.
-            let uid = claim["metadata"]["uid"].to_string();
-            if actual.deleted_claims.contains(&(key.clone(), uid)) {
+            if actual.deleted_claims.contains(&(key.clone(), uid(claim).to_owned())) {
                 differences.push(Difference::DeletedClaim(key.clone()));
             }
         }

@@ -9,8 +9,9 @@ use super::speedup::FALLBACK_SPEEDUP;
 use super::{Report, Symptom};
 use crate::Result;
 
-/// The second run shows which names and fields are random.
-const CLEAN_RUNS: [Perturbation; 2] = [Perturbation::Clean, Perturbation::Reseed(1001)];
+/// The seed of the second clean run, which shows the names and fields that are random.
+const CALIBRATION_SEED: u64 = 1001;
+const CLEAN_RUNS: [Perturbation; 2] = [Perturbation::Clean, Perturbation::Reseed(CALIBRATION_SEED)];
 /// The pace at which clean runs are repeated if they fail in paused time.
 const FALLBACK_PACE: Pace = Pace::Throttled(FALLBACK_SPEEDUP);
 
@@ -51,7 +52,10 @@ pub(super) fn run_paused(runner: &Runner<'_>, clean: &Outcome, report: &mut Repo
         pauses: Pauses::From(0),
     });
     let mut paused = runner.run_specs(&specs)?;
-    if runner.pace != Pace::Paused && paused.iter().any(|outcome| outcome.violation.is_some()) {
+
+    // Only runs in paused time are deterministic, so any other failure gets a second attempt.
+    let is_deterministic = runner.pace == Pace::Paused;
+    if !is_deterministic && paused.iter().any(|outcome| outcome.violation.is_some()) {
         paused = runner.run_specs(&specs)?;
     }
 
@@ -72,9 +76,12 @@ pub(super) fn run_paused(runner: &Runner<'_>, clean: &Outcome, report: &mut Repo
 /// Returns the pace at which to repeat a failed clean run, or `None` if the clock cannot be the cause.
 fn retry_pace(pace: Pace, symptom: Option<Symptom>) -> Option<Pace> {
     match (pace, symptom?) {
+        // These may be timeouts: paused time jumps ahead while the operator waits for a socket or a thread.
         (Pace::Paused, Symptom::ScenarioFailed | Symptom::OperatorPanicked) => Some(FALLBACK_PACE),
+        // In real time, any failure may depend on the machine's load.
         (Pace::Real, _) => Some(Pace::Real),
-        _ => None,
+        // No other symptom is a timeout, and slowing a throttled clock further could take many minutes.
+        (Pace::Paused | Pace::Throttled(_), _) => None,
     }
 }
 

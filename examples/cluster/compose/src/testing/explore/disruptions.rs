@@ -14,16 +14,44 @@ use crate::testing::readiness::is_ready;
 const PODS: &str = "pods";
 const JOBS: &str = "jobs.batch";
 
-const ROLLOUTS: &str = "rollouts";
-const DELETIONS: &str = "deletions";
-const RUNS: &str = "runs";
-
+/// The disruptions of one run.
 #[derive(Debug, Default)]
 pub(super) struct Disruptions {
-    /// The counts by event and normalized object. The pods of one workload are one object.
-    counts: BTreeMap<(&'static str, ObjectKey), Count>,
-    /// The fewest ready pods that a deletion left, by workload and step.
-    fewest_ready: BTreeMap<(ObjectKey, usize), usize>,
+    counts: BTreeMap<Disruption, Count>,
+    /// The fewest ready pods that a deletion left.
+    fewest_ready: BTreeMap<WorkloadInStep, usize>,
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Disruption {
+    kind: DisruptionKind,
+    /// The normalized object. The pods of one workload are one object.
+    object: ObjectKey,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum DisruptionKind {
+    PodDeletion,
+    Rollout,
+    JobRun,
+}
+
+impl DisruptionKind {
+    /// Returns the word by which a report counts this kind.
+    fn plural(self) -> &'static str {
+        match self {
+            Self::PodDeletion => "deletions",
+            Self::Rollout => "rollouts",
+            Self::JobRun => "runs",
+        }
+    }
+}
+
+/// The pods of a workload during one step of the scenario.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct WorkloadInStep {
+    pods: ObjectKey,
+    step: usize,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -58,16 +86,16 @@ impl Disruptions {
     /// and are left out.
     pub(super) fn excess(&self, clean: &State, actual: &Self) -> Vec<Difference> {
         let mut differences = Vec::new();
-        for (key, count) in &actual.counts {
-            let (event, object) = key;
-            let expected = match self.counts.get(key) {
+        for (disruption, count) in &actual.counts {
+            let expected = match self.counts.get(disruption) {
                 Some(clean_count) => clean_count.all,
-                None if clean.value(object).is_some() => 0,
+                None if clean.value(&disruption.object).is_some() => 0,
                 None => continue,
             };
 
             if count.all - count.harmless > expected {
-                let object = object.clone();
+                let object = disruption.object.clone();
+                let event = disruption.kind.plural();
                 differences.push(Difference::Count { object, event, expected, actual: count.all });
             }
         }
@@ -81,29 +109,29 @@ impl Disruptions {
             if let Some(&expected) = self.fewest_ready.get(key)
                 && ready < expected
             {
-                let (pods, _step) = key;
-                differences.push(Difference::Unavailable { pods: pods.clone(), expected, actual: ready });
+                differences.push(Difference::Unavailable { pods: key.pods.clone(), expected, actual: ready });
             }
         }
         differences
     }
 
     /// Returns a count, which starts at zero. Even a zero matters: it tells `excess` that the run has the object.
-    fn count(&mut self, event: &'static str, object: ObjectKey) -> &mut Count {
-        self.counts.entry((event, object)).or_default()
+    fn count(&mut self, kind: DisruptionKind, object: ObjectKey) -> &mut Count {
+        self.counts.entry(Disruption { kind, object }).or_default()
     }
 
+    /// Counts the run of a Job, or the rollout of any other object that has a pod template.
     fn record_workload(&mut self, state: &State, transition: &Transition<'_>, rules: &IgnoreRules) {
         let Some(new) = transition.new.filter(|new| new["spec"]["template"].is_object()) else { return };
         let key = normalize_key(transition.key, &state.generated);
 
         if key.resource == JOBS {
-            let runs = self.count(RUNS, key);
+            let runs = self.count(DisruptionKind::JobRun, key);
             if transition.old.is_none() {
                 runs.all += 1;
             }
         } else if !rules.ignores_field(&key.resource, "spec.template") {
-            let rollouts = self.count(ROLLOUTS, key);
+            let rollouts = self.count(DisruptionKind::Rollout, key);
             if transition.old.is_some_and(|old| is_rollout(old, new)) {
                 rollouts.all += 1;
             }
@@ -114,14 +142,14 @@ impl Disruptions {
         // The transitions are replayed, to know which other pods were ready at each deletion.
         let mut pods = initial_pods(state, transitions);
         for (key, pod) in &pods {
-            self.count(DELETIONS, workload(state, key, pod));
+            self.count(DisruptionKind::PodDeletion, workload(state, key, pod));
         }
 
         for (index, transition) in transitions.iter().enumerate() {
             set_pod(&mut pods, transition.key, transition.new);
             let Some(pod) = transition.old.or(transition.new) else { continue };
             let key = workload(state, transition.key, pod);
-            let count = self.count(DELETIONS, key.clone());
+            let count = self.count(DisruptionKind::PodDeletion, key.clone());
             if !starts_deletion(transition) {
                 continue;
             }
@@ -135,7 +163,8 @@ impl Disruptions {
             if is_ready(pod) && !transition.step.is_deletion {
                 let siblings = pods.iter().filter(|(name, pod)| workload(state, name, pod) == key);
                 let ready = siblings.filter(|(_, pod)| is_ready(pod)).count();
-                let fewest = self.fewest_ready.entry((key, transition.step.number)).or_insert(ready);
+                let in_step = WorkloadInStep { pods: key, step: transition.step.number };
+                let fewest = self.fewest_ready.entry(in_step).or_insert(ready);
                 *fewest = ready.min(*fewest);
             }
         }

@@ -133,9 +133,7 @@ impl Proxy {
         };
 
         if self.is_program {
-            if BACKGROUND_GROUPS.contains(&info.group.as_str())
-                || (info.group.is_empty() && info.resource == "events")
-            {
+            if is_background_request(&info) {
                 return self.forward_background(request, &info).await;
             }
             self.track_startup(&info);
@@ -248,15 +246,14 @@ impl Proxy {
 
     /// Crashes the operator after a committed write, or returns the error that replaces a lost response.
     fn perturb_write(&self, number: usize, operation: &str, write: &str) -> io::Result<()> {
-        if self.record_candidate(PerturbationKind::Crash, operation)
-            || self.perturbation == Perturbation::Crash(number)
-        {
+        // A plan names a write by its position among all writes or, in real time, among those of its operation.
+        let crashes_by_operation = self.record_candidate(PerturbationKind::Crash, operation);
+        if crashes_by_operation || self.perturbation == Perturbation::Crash(number) {
             self.crash(format!("the operator crashes after {write}"));
         }
 
-        if self.record_candidate(PerturbationKind::LostResponse, operation)
-            || self.perturbation == Perturbation::LostResponse(number)
-        {
+        let is_lost_by_operation = self.record_candidate(PerturbationKind::LostResponse, operation);
+        if is_lost_by_operation || self.perturbation == Perturbation::LostResponse(number) {
             self.recorder.record(Entry::Perturbed(format!("{write} is committed, but its response is lost")));
             return Err(io::ErrorKind::ConnectionReset.into());
         }
@@ -272,6 +269,12 @@ impl Proxy {
             self.rewind();
         }
     }
+}
+
+/// Whether a request is for one of the [`BACKGROUND_GROUPS`], or for the Events of the core group.
+fn is_background_request(info: &RequestInfo) -> bool {
+    let is_core_event = info.group.is_empty() && info.resource == "events";
+    is_core_event || BACKGROUND_GROUPS.contains(&info.group.as_str())
 }
 
 /// Returns the object that a request addresses. The name of a new object is only in a body.

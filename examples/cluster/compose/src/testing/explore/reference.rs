@@ -26,7 +26,14 @@ impl<'a> Expectation<'a> {
 pub(super) struct Reference<'a> {
     pub(super) end: Expectation<'a>,
     /// The settled state just before each step, by the step's number.
-    steps: BTreeMap<usize, (&'a Step, Expectation<'a>)>,
+    steps: BTreeMap<usize, StepExpectation<'a>>,
+}
+
+/// The settled state of the clean run just before one of its steps.
+struct StepExpectation<'a> {
+    /// The step's operation. Another run may do something else in its step of the same number.
+    operation: &'a str,
+    expected: Expectation<'a>,
 }
 
 impl<'a> Reference<'a> {
@@ -35,8 +42,9 @@ impl<'a> Reference<'a> {
         let mut steps = BTreeMap::new();
         if let Some(paused) = paused {
             for checkpoint in &paused.pause_log.checkpoints {
-                let expectation = Expectation::new(explorer, &paused.trace, &checkpoint.state);
-                steps.insert(checkpoint.step.number, (&checkpoint.step, expectation));
+                let operation = checkpoint.step.operation.as_str();
+                let expected = Expectation::new(explorer, &paused.trace, &checkpoint.state);
+                steps.insert(checkpoint.step.number, StepExpectation { operation, expected });
             }
         }
         Self { end: Expectation::new(explorer, &clean.trace, &clean.state), steps }
@@ -46,24 +54,24 @@ impl<'a> Reference<'a> {
     pub(super) fn calibrate(&mut self, other: &Outcome) {
         self.end.baseline.calibrate(&other.state);
         for checkpoint in &other.pause_log.checkpoints {
-            if let Some((step, expected)) = self.steps.get_mut(&checkpoint.step.number)
+            if let Some(step) = self.steps.get_mut(&checkpoint.step.number)
                 && step.operation == checkpoint.step.operation
             {
-                expected.baseline.calibrate(&checkpoint.state);
+                step.expected.baseline.calibrate(&checkpoint.state);
             }
         }
 
         // A random choice among few values may have been the same in all runs at one step.
         let unstable = self.unstable();
-        for (_, expected) in self.steps.values_mut() {
-            expected.baseline.unstable.clone_from(&unstable);
+        for step in self.steps.values_mut() {
+            step.expected.baseline.unstable.clone_from(&unstable);
         }
     }
 
     /// Returns the settled state before a step, unless the clean run did something else in the step of that number.
     pub(super) fn before(&self, step: &Step) -> Option<&Expectation<'a>> {
-        let (clean, expected) = self.steps.get(&step.number)?;
-        if clean.operation == step.operation { Some(expected) } else { None }
+        let clean = self.steps.get(&step.number)?;
+        if clean.operation == step.operation { Some(&clean.expected) } else { None }
     }
 
     /// Whether the scenario is known to tolerate the pause that a perturbation needs.
@@ -76,7 +84,7 @@ impl<'a> Reference<'a> {
 
     /// Returns the first settled state that follows a step.
     pub(super) fn after_step(&self, number: usize) -> &Expectation<'a> {
-        self.steps.range(number + 1..).next().map_or(&self.end, |(_, (_, expected))| expected)
+        self.steps.range(number + 1..).next().map_or(&self.end, |(_, step)| &step.expected)
     }
 
     /// Compares a run again, at the point where it ended.
@@ -94,7 +102,7 @@ impl<'a> Reference<'a> {
 
     /// Returns the objects and fields that differ between clean runs at any point.
     pub(super) fn unstable(&self) -> BTreeSet<String> {
-        let all = self.steps.values().map(|(_, expected)| expected).chain([&self.end]);
+        let all = self.steps.values().map(|step| &step.expected).chain([&self.end]);
         all.flat_map(|expected| &expected.baseline.unstable).cloned().collect()
     }
 }

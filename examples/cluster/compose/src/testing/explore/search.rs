@@ -87,6 +87,13 @@ fn parse_replay(lines: &str) -> Result<Vec<Perturbation>> {
     Ok(perturbations)
 }
 
+/// A failure that a repeat of its perturbation has yet to confirm.
+struct UndecidedFinding {
+    perturbation: Perturbation,
+    violation: Violation,
+}
+
+/// The state of an exploration whose clean runs have passed.
 struct Search<'a> {
     explorer: &'a Explorer,
     runner: Runner<'a>,
@@ -209,9 +216,11 @@ impl<'a> Search<'a> {
         // This holds the original violation for each repeat that passed.
         let mut passed = Vec::new();
         for _ in 0..MAX_REPEAT_ATTEMPTS {
-            let (perturbations, violations) = self.choose_repeats(&passed);
+            let undecided = self.undecided_findings(&passed);
+            let perturbations: Vec<_> =
+                undecided.iter().map(|finding| finding.perturbation.clone()).collect();
             let repeats = self.runner.run_all(&perturbations, Some(&self.reference))?;
-            for (repeat, violation) in repeats.into_iter().zip(violations) {
+            for (repeat, UndecidedFinding { violation, .. }) in repeats.into_iter().zip(undecided) {
                 // Any violation confirms, because timing decides how a bug shows.
                 if repeat.violation.is_some() {
                     self.confirmed.insert(repeat.perturbation, violation);
@@ -224,29 +233,32 @@ impl<'a> Search<'a> {
             self.failures.reverse();
         }
 
-        for failed in self.failures.extract_if(.., |failed| count_alike(failed, self.confirmed.values()) == 0)
-        {
-            match count_alike(&failed, &passed) {
-                0 => self.report.add_not_repeatable(&failed),
-                _ => self.report.add_not_recurring(&failed),
+        let unconfirmed = self.failures.extract_if(.., |failed| !has_alike(failed, self.confirmed.values()));
+        for failed in unconfirmed {
+            if has_alike(&failed, &passed) {
+                self.report.add_not_recurring(&failed);
+            } else {
+                self.report.add_not_repeatable(&failed);
             }
         }
         Ok(())
     }
 
-    /// Returns one perturbation for each finding that is still undecided, and their violations.
-    fn choose_repeats(&self, passed: &[Violation]) -> (Vec<Perturbation>, Vec<Violation>) {
-        let mut perturbations = Vec::new();
-        let mut violations = Vec::new();
+    /// Returns each finding that no repeat has confirmed and that has repeats left, with one of its perturbations.
+    fn undecided_findings(&self, passed: &[Violation]) -> Vec<UndecidedFinding> {
+        let mut undecided: Vec<UndecidedFinding> = Vec::new();
         for failed in &self.failures {
             let Some(violation) = &failed.violation else { continue };
-            let is_new = count_alike(failed, self.confirmed.values().chain(&violations)) == 0;
-            if is_new && count_alike(failed, passed) < MAX_REPEATS {
-                perturbations.push(failed.perturbation.clone());
-                violations.push(violation.clone());
+            let is_confirmed = has_alike(failed, self.confirmed.values());
+            let is_listed = has_alike(failed, undecided.iter().map(|finding| &finding.violation));
+            let has_repeats_left = count_alike(failed, passed) < MAX_REPEATS;
+
+            if !is_confirmed && !is_listed && has_repeats_left {
+                let perturbation = failed.perturbation.clone();
+                undecided.push(UndecidedFinding { perturbation, violation: violation.clone() });
             }
         }
-        (perturbations, violations)
+        undecided
     }
 
     /// Fails if no perturbation took effect, or one to replay did not, so that a test cannot pass without testing.
@@ -287,6 +299,7 @@ impl<'a> Search<'a> {
             failures.retain(|other| !fail_alike(&smallest, other));
             let similar = count - failures.len();
 
+            // A replay reports the perturbation that it was asked for, and runs in real time are not deterministic.
             let is_final = detail == Detail::Full || self.runner.pace == Pace::Real;
             let mut smallest = if is_final { smallest } else { self.minimize(smallest)? };
             try_slower_clock(&mut self.runner, &self.reference, &mut smallest)?;
@@ -326,7 +339,12 @@ fn has_difference(outcome: &Outcome) -> bool {
 }
 
 fn fail_alike(a: &Outcome, b: &Outcome) -> bool {
-    count_alike(a, &b.violation) > 0
+    has_alike(a, &b.violation)
+}
+
+/// Whether one of `others` is the same finding as that of `failed`.
+fn has_alike<'a>(failed: &Outcome, others: impl IntoIterator<Item = &'a Violation>) -> bool {
+    count_alike(failed, others) > 0
 }
 
 /// Counts the violations in `others` that are the same finding as that of `failed`.

@@ -206,7 +206,7 @@ impl State {
         match (&new, &old) {
             (Some(new), _) => self.learn(new.value()),
             (None, Some(old)) if key.resource == CLAIMS => {
-                self.deleted_claims.insert((key.clone(), old.value()["metadata"]["uid"].to_string()));
+                self.deleted_claims.insert((key.clone(), uid(old.value()).to_owned()));
             }
             _ => {}
         }

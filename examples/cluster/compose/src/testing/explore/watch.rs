@@ -56,6 +56,28 @@ pub(super) struct LatestEvent {
     at: Duration,
 }
 
+/// The effect of a perturbation on the watch that receives its event.
+#[derive(Clone, Copy)]
+enum WatchFault {
+    /// The event and all later ones arrive [`LAG`] late.
+    Stall,
+    /// The watch ends without the event, after [`DOWNTIME`].
+    Disconnect,
+    /// The watch falls silent, and then fails with 410.
+    Expire { after: Duration },
+}
+
+impl WatchFault {
+    fn describe(self) -> String {
+        match self {
+            Self::Stall => format!("stalls for {} s", LAG.as_secs()),
+            Self::Disconnect => format!("is down for {} s", DOWNTIME.as_secs()),
+            Self::Expire { after } => format!("is down for {} s", after.as_secs()),
+        }
+    }
+}
+
+/// One open watch of the operator.
 struct Watch {
     proxy: Arc<Proxy>,
     resource: String,
@@ -83,34 +105,49 @@ impl Proxy {
 }
 
 impl Watch {
+    /// Returns the next line for the operator, or `None` when the watch ends.
     async fn next_line(mut self) -> Option<(Bytes, Self)> {
         let line = self.lines.next().await?.ok()?;
-        let proxy = self.proxy.clone();
         let id = self.record(&line);
-        match &proxy.perturbation {
-            Perturbation::Lag(event) if id.as_ref() == Some(event) => {
+        let fault = id.and_then(|id| self.fault_at(&id));
+
+        match fault {
+            None => {}
+            Some(WatchFault::Stall) => {
                 sleep(LAG).await;
-                proxy.recorder.note(format!("the watch of {} catches up", self.resource));
+                self.note("catches up");
             }
-            Perturbation::Disconnect(event) if id.as_ref() == Some(event) => {
+            Some(WatchFault::Disconnect) => {
                 sleep(DOWNTIME).await;
-                proxy
-                    .recorder
-                    .note(format!("the watch of {} ends, and the operator must reopen it", self.resource));
+                self.note("ends, and the operator must reopen it");
                 return None;
             }
-            Perturbation::Coalesce { event, seconds } if id.as_ref() == Some(event) => {
+            Some(WatchFault::Expire { after }) => {
+                // The error replaces this event, and is the last line of the watch.
                 self.lines = stream::empty().boxed();
                 self.expire_before(&line);
-                sleep(Duration::from_secs(*seconds)).await;
-                proxy
-                    .recorder
-                    .note(format!("the watch of {} expires, and the operator must relist", self.resource));
+                sleep(after).await;
+                self.note("expires, and the operator must relist");
                 return Some((encode_event("ERROR", &expired_status()), self));
             }
-            _ => {}
         }
         Some(((line + "\n").into(), self))
+    }
+
+    /// Returns the fault that the run's perturbation applies to an event, if it names that event.
+    fn fault_at(&self, id: &EventId) -> Option<WatchFault> {
+        match &self.proxy.perturbation {
+            Perturbation::Lag(event) if event == id => Some(WatchFault::Stall),
+            Perturbation::Disconnect(event) if event == id => Some(WatchFault::Disconnect),
+            Perturbation::Coalesce { event, seconds } if event == id => {
+                Some(WatchFault::Expire { after: Duration::from_secs(*seconds) })
+            }
+            _ => None,
+        }
+    }
+
+    fn note(&self, what_happens: &str) {
+        self.proxy.recorder.note(format!("the watch of {} {what_happens}", self.resource));
     }
 
     /// Makes every version before that of a dropped event unavailable.
@@ -154,18 +191,10 @@ impl Watch {
     }
 
     fn record_new(&self, event: Event) {
-        let effect = match &self.proxy.perturbation {
-            Perturbation::Lag(id) if *id == event.id => Some(("stalls", LAG.as_secs())),
-            Perturbation::Coalesce { event: id, seconds } if *id == event.id => Some(("is down", *seconds)),
-            Perturbation::Disconnect(id) if *id == event.id => Some(("is down", DOWNTIME.as_secs())),
-            _ => None,
-        };
-        if let Some((effect, seconds)) = effect {
+        if let Some(fault) = self.fault_at(&event.id) {
             let Event { object, event_type, .. } = &event;
-            let text = format!(
-                "the watch of {} {effect} for {seconds} s, from {event_type} {object} on",
-                self.resource
-            );
+            let effect = fault.describe();
+            let text = format!("the watch of {} {effect}, from {event_type} {object} on", self.resource);
             self.proxy.recorder.record(Entry::Perturbed(text));
         }
         self.proxy.recorder.record(Entry::Event(event));

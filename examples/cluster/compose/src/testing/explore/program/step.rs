@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use http::StatusCode;
 use kube::api::{ApiResource, DeleteParams, GroupVersionKind, Patch, PatchParams};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -137,6 +138,7 @@ impl ObjectStep {
         let Some(resource) = self.resource(cluster) else { return Ok(false) };
         let api = cluster.dynamic_api(&resource, self.namespace());
         let name = self.name();
+        // A missing object is `null`, which the patterns treat as an object without fields.
         let get = async || api.get_opt(name).await.map(|object| json!(object));
 
         match self.action {
@@ -151,7 +153,7 @@ impl ObjectStep {
             Action::WaitFor => return Ok(matches_fields(&self.manifest, &get().await?)),
             Action::WaitReady => return Ok(is_ready(&get().await?)),
             Action::WaitDeleted => {
-                if !get().await?.is_null() {
+                if api.get_opt(name).await?.is_some() {
                     return Ok(false);
                 }
                 self.ensure_existed(cluster, &resource).await?;
@@ -178,17 +180,22 @@ impl ObjectStep {
         let Some(resource) = self.resource(cluster) else {
             return Ok(": the cluster does not serve this kind".to_owned());
         };
-        let object = json!(cluster.dynamic_api(&resource, self.namespace()).get_opt(self.name()).await?);
-        let mut lines = match self.action {
-            _ if object.is_null() => Vec::new(),
-            Action::WaitFor => mismatches(&self.manifest, &object),
-            Action::WaitReady => unready_field(&object).into_iter().collect(),
-            _ => Vec::new(),
-        };
+        let stored = cluster.dynamic_api(&resource, self.namespace()).get_opt(self.name()).await?;
+        let object = json!(stored);
+        let mut lines = if stored.is_some() { self.unmet_conditions(&object) } else { Vec::new() };
 
         let report = failure_report(cluster, &resource, &object, self.namespace()).await;
         lines.push(report.trim_start_matches([':', ' ', '\n']).to_owned());
         Ok(format!("\n{}", lines.join("\n")))
+    }
+
+    /// Describes the fields of an existing object that the step is still waiting for.
+    fn unmet_conditions(&self, object: &Value) -> Vec<String> {
+        match self.action {
+            Action::WaitFor => mismatches(&self.manifest, object),
+            Action::WaitReady => unready_field(object).into_iter().collect(),
+            Action::Apply | Action::Patch | Action::Delete | Action::WaitDeleted => Vec::new(),
+        }
     }
 
     fn resource(&self, cluster: &TestCluster) -> Option<ApiResource> {
@@ -236,7 +243,10 @@ fn reference(text: &str) -> Result<Value, InvalidScenario> {
     Ok(json!({"kind": kind, "metadata": {"namespace": namespace, "name": name}}))
 }
 
+/// Whether the API server may accept the same request later.
 fn is_transient(error: &Error) -> bool {
     let Error::Api(error) = error else { return false };
-    matches!(&**error, kube::Error::Api(status) if matches!(status.code, 409 | 429 | 500..))
+    let kube::Error::Api(status) = &**error else { return false };
+    let Ok(code) = StatusCode::from_u16(status.code) else { return false };
+    code == StatusCode::CONFLICT || code == StatusCode::TOO_MANY_REQUESTS || code.is_server_error()
 }
