@@ -166,6 +166,12 @@ impl Error {
         Self { line, kind: ErrorKind::TooLarge }
     }
 
+    /// Returns the same error without its line number, for a text that the user has not written.
+    #[must_use]
+    pub fn without_line(&self) -> Self {
+        Self { line: 0, kind: self.kind.clone() }
+    }
+
     /// Whether the input has more nodes than the limit allows.
     #[must_use]
     pub fn is_too_large(&self) -> bool {

@@ -89,7 +89,7 @@ impl Settings {
     /// # Ok::<(), kube_node::Error>(())
     /// ```
     pub fn from_yaml(text: &str) -> Result<Self> {
-        let document = decode(text)?;
+        let document = decode(text).map_err(invalid)?;
         let mut settings = Self { ignored: check_unsupported_fields(&document)?, ..Self::default() };
         settings.read_process(&document)?;
         settings.read_node(&document)?;
@@ -115,19 +115,40 @@ fn invalid(text: impl std::fmt::Display) -> Error {
     Error::Invalid(text.to_string())
 }
 
-fn decode(text: &str) -> Result<KubeletConfiguration> {
-    let file = yaml::Document::parse(text).and_then(yaml::Document::strict).map_err(invalid)?;
-    let value: Value = file.decode().map_err(invalid)?;
+/// The reason why a text is no `KubeletConfiguration`.
+#[derive(Debug, thiserror::Error)]
+enum DecodeError {
+    #[error(transparent)]
+    Yaml(#[from] yaml::Error),
+    #[error("Object 'Kind' is missing")]
+    MissingKind,
+    #[error("Object 'apiVersion' is missing")]
+    MissingApiVersion,
+    #[error("no kind {kind:?} is registered for version {version:?}")]
+    UnknownKind { kind: String, version: String },
+}
+
+fn decode(text: &str) -> std::result::Result<KubeletConfiguration, DecodeError> {
+    let file = yaml::Document::parse(text)?.strict()?;
+    let value: Value = file.decode()?;
     let field = |name| value.get(name).and_then(Value::as_str).unwrap_or_default();
     match (field("kind"), field("apiVersion")) {
         (KIND, API_VERSION) => {}
-        ("", _) => return Err(invalid("Object 'Kind' is missing")),
-        (_, "") => return Err(invalid("Object 'apiVersion' is missing")),
+        ("", _) => return Err(DecodeError::MissingKind),
+        (_, "") => return Err(DecodeError::MissingApiVersion),
         (kind, version) => {
-            return Err(invalid(format!("no kind {kind:?} is registered for version {version:?}")));
+            return Err(DecodeError::UnknownKind { kind: kind.to_owned(), version: version.to_owned() });
         }
     }
-    file.without(&["kind", "apiVersion"]).decode().map_err(invalid)
+    Ok(file.without(&["kind", "apiVersion"]).decode()?)
+}
+
+/// Returns the YAML error, with its line number, for which [`Settings::from_yaml`] rejects `text`, if there is one.
+pub fn settings_yaml_error(text: &str) -> Option<yaml::Error> {
+    match decode(text) {
+        Err(DecodeError::Yaml(error)) => Some(error),
+        _ => None,
+    }
 }
 
 /// Rejects unsupported values, and returns the ignored fields with their reasons.

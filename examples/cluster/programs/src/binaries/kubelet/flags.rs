@@ -9,6 +9,7 @@ use k8s_openapi::api::core::v1::Taint;
 use kube_cluster_compose::Failure;
 use kube_cluster_compose::volumes;
 use kube_node::internal::network::mesh::Mode;
+use kube_node::internal::settings_yaml_error;
 use kube_node::{PodFilesMode, Settings};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -122,8 +123,9 @@ impl KubeletFlags {
         self.fields.write(&mut document);
         self.stock_defaults.fill("kubelet", &mut document);
         crate::flags::component_gates::apply_to_kubelet(&mut document)?;
-        let mut settings = Settings::from_yaml(&document.to_string())
-            .map_err(|error| self.with_source_line(&error.to_string()))?;
+        let merged = document.to_string();
+        let mut settings =
+            Settings::from_yaml(&merged).map_err(|error| self.with_source_line(error, &merged))?;
 
         // The remaining flags have no field in the config file.
         let kubelet = &mut settings.agent;
@@ -146,20 +148,20 @@ impl KubeletFlags {
         Ok(settings)
     }
 
-    /// Corrects the line number in a config error. The config file and the flags are merged into a single
-    /// line for parsing, so the file's own line number is reported only if the file alone gives the same
-    /// error.
-    fn with_source_line(&self, error: &str) -> String {
-        let Some((before, cause)) = error.split_once("line 1: ") else { return error.to_owned() };
+    /// Corrects the line number in the `error` of `merged`, which has the config file and the flags on a single
+    /// line. The file's own line number is reported if the file alone gives the same error, and otherwise none.
+    fn with_source_line(&self, error: kube_node::Error, merged: &str) -> Failure {
+        let Some(merged_error) = settings_yaml_error(merged) else { return error.into() };
+        let cause = merged_error.without_line();
 
         if let Some(path) = &self.config
             && let Ok(text) = kube_shared_base::text::read(path)
-            && let Err(file_error) = Settings::from_yaml(&text)
-            && file_error.to_string().ends_with(cause)
+            && let Some(file_error) = settings_yaml_error(&text)
+            && file_error.without_line() == cause
         {
-            return file_error.to_string();
+            return file_error.into();
         }
-        format!("{before}{cause}")
+        cause.into()
     }
 }
 
