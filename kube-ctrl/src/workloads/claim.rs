@@ -91,18 +91,25 @@ impl<K: TypedResource> ClaimedObjects<K> {
         let selector = owner.selector();
         let owner_uid = owner.meta().uid.as_deref().unwrap_or_default();
         // An owner that is being deleted neither adopts nor releases anything.
-        let is_owner_deleted = owner.meta().deletion_timestamp.is_some();
+        let may_change_owners = owner.meta().deletion_timestamp.is_none();
 
         let mut claim = Self::all_owned(Vec::new());
         for object in candidates {
             let is_selected = selects(selector.as_deref(), object.meta());
-            match controller_of(object.as_ref()) {
-                Some(controller) if controller.uid != owner_uid => {}
-                Some(_) if is_selected => claim.owned.push(object),
-                _ if is_owner_deleted => {}
-                Some(_) => claim.release.push(object),
-                None if is_selected && object.meta().deletion_timestamp.is_none() => claim.adopt.push(object),
-                None => {}
+            let Some(controller) = controller_of(object.as_ref()) else {
+                if may_change_owners && is_selected && object.meta().deletion_timestamp.is_none() {
+                    claim.adopt.push(object);
+                }
+                continue;
+            };
+            if controller.uid != owner_uid {
+                continue;
+            }
+
+            if is_selected {
+                claim.owned.push(object);
+            } else if may_change_owners {
+                claim.release.push(object);
             }
         }
         claim

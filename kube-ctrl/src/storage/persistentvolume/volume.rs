@@ -9,21 +9,35 @@ use crate::runner::{Action, EventToRecord, Plan, Severity, TypedResource, refere
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use serde_json::json;
 
+/// The annotation that names the CSI driver to which an in-tree PV has been migrated.
+const MIGRATED_TO: &str = "pv.kubernetes.io/migrated-to";
+/// The name prefix of upstream's in-tree volume plugins.
+const IN_TREE_PLUGIN_PREFIX: &str = "kubernetes.io/";
+
 pub(super) fn plan(view: &VolumeView) -> Plan {
     let volume = view.volume.as_ref();
     Plan::of(match &view.claim {
         ClaimRefState::Unbound => set_phase(volume, "Available"),
         ClaimRefState::Deleted => release(volume),
-        ClaimRefState::Exists(claim) => {
-            match claim.spec.as_ref().and_then(|spec| spec.volume_name.as_ref()) {
-                Some(name) if Some(name) == volume.metadata.name.as_ref() => set_phase(volume, "Bound"),
-                Some(name) if !name.is_empty() => bound_elsewhere(volume),
-                // Nothing to do for the PV: the binding is completed when the PVC is reconciled.
-                _ if has_same_volume_mode(volume, claim) => Vec::new(),
-                _ => volume_mode_mismatch_events(volume, claim),
-            }
-        }
+        ClaimRefState::Exists(claim) => sync_with_claim(volume, claim),
     })
+}
+
+/// Handles a PV whose `claimRef` points to an existing PVC.
+fn sync_with_claim(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Vec<Action> {
+    if let Some(name) = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_ref())
+        && !name.is_empty()
+    {
+        let is_this_volume = volume.metadata.name.as_ref() == Some(name);
+        return if is_this_volume { set_phase(volume, "Bound") } else { bound_elsewhere(volume) };
+    }
+
+    if !has_same_volume_mode(volume, claim) {
+        return volume_mode_mismatch_events(volume, claim);
+    }
+
+    // The PVC names no PV yet. The binding is completed when the PVC is reconciled.
+    Vec::new()
 }
 
 pub(super) fn reclaim_policy(volume: &PersistentVolume) -> &str {
@@ -53,42 +67,68 @@ fn release(volume: &PersistentVolume) -> Vec<Action> {
     }
 
     let mut actions = set_phase(volume, "Released");
-    if let Some((reason, message)) = reclaim_failure(volume) {
+    if let Err(error) = check_reclaimable(volume) {
+        let message = error.to_string();
         actions.push(set_status(volume, json!({"phase": "Failed", "message": message})));
-        actions.push(warning_event(volume, reason, message));
+        actions.push(warning_event(volume, error.event_reason(), message));
     }
     actions
 }
 
-/// Returns the Event reason and message if no component can carry out the PV's reclaim policy.
-fn reclaim_failure(volume: &PersistentVolume) -> Option<(&'static str, String)> {
-    let provisioner = annotation(&volume.metadata, PROVISIONED_BY).filter(|name| !name.is_empty());
-    let has_driver = volume.spec.as_ref().is_some_and(|spec| spec.csi.is_some());
-    match (reclaim_policy(volume), provisioner) {
-        ("Retain", _) => None,
-        // A CSI driver has taken over from the in-tree plugin, and deletes only a `Released` volume.
-        _ if annotation(&volume.metadata, "pv.kubernetes.io/migrated-to").is_some() => None,
-        ("Delete", Some(name)) if name.starts_with("kubernetes.io/") => {
-            Some(("VolumeFailedDelete", format!("no volume plugin matched name: {name}")))
-        }
-        ("Delete", Some(_)) => None,
-        ("Delete", None) if has_driver => None,
-        ("Delete", None) => {
-            let name = volume.metadata.name.as_deref().unwrap_or_default();
-            let message = format!(
-                "error getting deleter volume plugin for volume {name:?}: no deletable volume plugin matched"
-            );
-            Some(("VolumeFailedDelete", message))
-        }
-        ("Recycle", _) if super::recycle::recyclable_source(volume).is_some() => None,
-        ("Recycle", _) => {
-            Some(("VolumeFailedRecycle", "No recycler plugin found for the volume!".to_owned()))
-        }
-        _ => {
-            let message = "Volume has unrecognized PersistentVolumeReclaimPolicy";
-            Some(("VolumeUnknownReclaimPolicy", message.to_owned()))
+/// The reason why no component can carry out a PV's reclaim policy.
+#[derive(Debug, thiserror::Error)]
+enum ReclaimError {
+    #[error("no volume plugin matched name: {provisioner}")]
+    InTreeProvisioner { provisioner: String },
+    #[error("error getting deleter volume plugin for volume {volume:?}: no deletable volume plugin matched")]
+    NoDeleter { volume: String },
+    #[error("No recycler plugin found for the volume!")]
+    NoRecycler,
+    #[error("Volume has unrecognized PersistentVolumeReclaimPolicy")]
+    UnknownPolicy,
+}
+
+impl ReclaimError {
+    fn event_reason(&self) -> &'static str {
+        match self {
+            Self::InTreeProvisioner { .. } | Self::NoDeleter { .. } => "VolumeFailedDelete",
+            Self::NoRecycler => "VolumeFailedRecycle",
+            Self::UnknownPolicy => "VolumeUnknownReclaimPolicy",
         }
     }
+}
+
+/// Checks that some component can carry out the PV's reclaim policy.
+fn check_reclaimable(volume: &PersistentVolume) -> Result<(), ReclaimError> {
+    // A CSI driver has taken over from the in-tree plugin, and deletes only a `Released` volume.
+    if annotation(&volume.metadata, MIGRATED_TO).is_some() {
+        return Ok(());
+    }
+
+    match reclaim_policy(volume) {
+        "Retain" => Ok(()),
+        "Delete" => check_deletable(volume),
+        "Recycle" => super::recycle::recyclable_source(volume).is_some().ok_or(ReclaimError::NoRecycler),
+        _ => Err(ReclaimError::UnknownPolicy),
+    }
+}
+
+/// Checks that a provisioner or a CSI driver is responsible for deleting the PV, since this controller deletes none.
+fn check_deletable(volume: &PersistentVolume) -> Result<(), ReclaimError> {
+    if let Some(provisioner) = annotation(&volume.metadata, PROVISIONED_BY)
+        && !provisioner.is_empty()
+    {
+        if provisioner.starts_with(IN_TREE_PLUGIN_PREFIX) {
+            return Err(ReclaimError::InTreeProvisioner { provisioner: provisioner.to_owned() });
+        }
+        return Ok(());
+    }
+
+    let has_driver = volume.spec.as_ref().is_some_and(|spec| spec.csi.is_some());
+    if !has_driver {
+        return Err(ReclaimError::NoDeleter { volume: volume.metadata.name.clone().unwrap_or_default() });
+    }
+    Ok(())
 }
 
 fn warning_event<K: TypedResource>(about: &K, reason: &'static str, message: String) -> Action {

@@ -50,9 +50,18 @@ pub(super) struct VolumeUser {
     pod: Key,
     /// The volume's name in the pod.
     volume: String,
-    /// The label that the volume is mounted with, all empty if its files are relabelled instead, or `None` if
-    /// the pod's containers disagree.
-    label: Option<Label>,
+    labeling: Labeling,
+}
+
+/// How a volume gets its SELinux label in one pod.
+#[derive(Debug)]
+enum Labeling {
+    /// The volume is mounted with this label, which is empty if the pod sets none.
+    MountOption(Label),
+    /// The volume is mounted without a label, and its files are relabelled instead.
+    Recursive,
+    /// The pod's containers ask for different labels.
+    Inconsistent,
 }
 
 impl VolumeUser {
@@ -81,14 +90,14 @@ impl VolumeUser {
         }
 
         let change_policy = pod_context.and_then(|context| context.se_linux_change_policy.as_deref());
-        let label = if labels.len() > 1 {
-            None
+        let labeling = if labels.len() > 1 {
+            Labeling::Inconsistent
         } else if is_supported && change_policy != Some("Recursive") {
-            Some(labels.pop_first().unwrap_or_default())
+            Labeling::MountOption(labels.pop_first().unwrap_or_default())
         } else {
-            Some(Label::default())
+            Labeling::Recursive
         };
-        Some(Self { pod: Key::of(pod), volume: volume.to_owned(), label })
+        Some(Self { pod: Key::of(pod), volume: volume.to_owned(), labeling })
     }
 }
 
@@ -189,12 +198,20 @@ impl Finding {
 /// Returns the findings for the users of one volume. Each conflict is reported on both of its pods.
 pub(super) fn find(users: &[VolumeUser]) -> BTreeSet<Finding> {
     let mut findings = BTreeSet::new();
+
+    // Pods are grouped by the label of their mount, so a pod that sets none is in one group with those that relabel.
+    let no_label = Label::default();
     let mut by_label = BTreeMap::<&Label, BTreeSet<&Key>>::new();
-    for VolumeUser { pod, volume, label } in users {
-        match label {
-            Some(label) => by_label.entry(label).or_default().insert(pod),
-            None => findings.insert(Finding::MultipleLabels { pod: pod.clone(), volume: volume.clone() }),
+    for VolumeUser { pod, volume, labeling } in users {
+        let label = match labeling {
+            Labeling::MountOption(label) => label,
+            Labeling::Recursive => &no_label,
+            Labeling::Inconsistent => {
+                findings.insert(Finding::MultipleLabels { pod: pod.clone(), volume: volume.clone() });
+                continue;
+            }
         };
+        by_label.entry(label).or_default().insert(pod);
     }
 
     // Pods with the same label have the same conflicts, so only the groups are compared.

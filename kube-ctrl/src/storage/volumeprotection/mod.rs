@@ -57,7 +57,30 @@ pub(crate) struct ClassProtectionController {
 #[derive(Debug)]
 pub(crate) struct ProtectedObject<K> {
     object: Arc<K>,
-    used: bool,
+    action: FinalizerAction,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum FinalizerAction {
+    /// The object is not terminating, and lacks the finalizer.
+    Add,
+    /// The object is terminating, but still in use.
+    Keep,
+    /// The object is terminating and unused.
+    Remove,
+}
+
+impl FinalizerAction {
+    /// Decides on an object that has passed [`filter_needing_finalizer_change`].
+    fn new<K: TypedResource>(object: &K, is_used: bool) -> Self {
+        if !is_terminating(object) {
+            Self::Add
+        } else if is_used {
+            Self::Keep
+        } else {
+            Self::Remove
+        }
+    }
 }
 
 impl ClaimProtectionController {
@@ -148,13 +171,13 @@ fn plan<K: TypedResource>(view: &ProtectedObject<K>, finalizer: &str) -> Plan
 where
     Object: From<K>,
 {
-    if view.used {
+    if view.action == FinalizerAction::Keep {
         return Plan::nothing();
     }
+
     let mut object = view.object.as_ref().clone();
-    let terminating = is_terminating(&object);
     let finalizers = object.meta_mut().finalizers.get_or_insert_default();
-    if terminating {
+    if view.action == FinalizerAction::Remove {
         finalizers.retain(|existing| existing != finalizer);
     } else {
         finalizers.push(finalizer.to_owned());
@@ -181,19 +204,23 @@ impl Reconcile for ClaimProtectionController {
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<Self::View>> {
+        // This comes before the early returns, so that no finding is left behind for a PVC that is gone.
         let is_known_unused = self.live_usage.take_unused(key);
         let Some(object) = filter_needing_finalizer_change(self.claims.get(key), PVC_FINALIZER) else {
             return Ok(None);
         };
-        let used = if !is_terminating(object.as_ref()) {
-            false
-        } else if self.pods.count_by_index(BY_CLAIM, &key.to_string()) > 0 {
+        if !is_terminating(object.as_ref()) {
+            return Ok(Some(ProtectedObject { object, action: FinalizerAction::Add }));
+        }
+
+        let is_used = if self.pods.count_by_index(BY_CLAIM, &key.to_string()) > 0 {
             true
         } else {
             // The pod cache may be stale, so a miss is confirmed with a live list.
             !is_known_unused && self.live_usage.is_used(self.informers.client(), key).await?
         };
-        Ok(Some(ProtectedObject { object, used }))
+        let action = FinalizerAction::new(object.as_ref(), is_used);
+        Ok(Some(ProtectedObject { object, action }))
     }
 
     fn plan(&self, view: &Self::View, _: Timestamp) -> Plan {
@@ -217,8 +244,9 @@ impl Reconcile for VolumeProtectionController {
             return Ok(None);
         };
         let phase = object.status.as_ref().and_then(|status| status.phase.as_deref());
-        let used = is_terminating(object.as_ref()) && phase == Some("Bound");
-        Ok(Some(ProtectedObject { object, used }))
+        let is_used = phase == Some("Bound");
+        let action = FinalizerAction::new(object.as_ref(), is_used);
+        Ok(Some(ProtectedObject { object, action }))
     }
 
     fn plan(&self, view: &Self::View, _: Timestamp) -> Plan {
@@ -251,8 +279,8 @@ impl Reconcile for ClassProtectionController {
         };
         let users = self.volumes.count_by_index(BY_CLASS, &key.name)
             + self.claims.count_by_index(BY_CLASS, &key.name);
-        let used = is_terminating(object.as_ref()) && users > 0;
-        Ok(Some(ProtectedObject { object, used }))
+        let action = FinalizerAction::new(object.as_ref(), users > 0);
+        Ok(Some(ProtectedObject { object, action }))
     }
 
     fn plan(&self, view: &Self::View, _: Timestamp) -> Plan {

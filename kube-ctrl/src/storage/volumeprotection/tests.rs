@@ -28,11 +28,13 @@ fn pvc_finalizer_is_removed_only_when_unused() {
     let metadata = json!({"name": "c", "deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": ["x/y", PVC_FINALIZER]});
     let claim: PersistentVolumeClaim = serde_json::from_value(json!({"metadata": metadata})).unwrap();
     let object = filter_needing_finalizer_change(Some(Arc::new(claim.clone())), PVC_FINALIZER).unwrap();
-    assert_eq!(plan(&ProtectedObject { object: object.clone(), used: true }, PVC_FINALIZER), Plan::nothing());
+    let action = FinalizerAction::new(object.as_ref(), true);
+    assert_eq!(plan(&ProtectedObject { object: object.clone(), action }, PVC_FINALIZER), Plan::nothing());
     let mut free = claim.clone();
     free.metadata.finalizers = Some(vec!["x/y".to_owned()]);
     let expected = Plan::of(vec![Action::Update(free.clone().into())]);
-    assert_eq!(plan(&ProtectedObject { object, used: false }, PVC_FINALIZER), expected);
+    let action = FinalizerAction::new(object.as_ref(), false);
+    assert_eq!(plan(&ProtectedObject { object, action }, PVC_FINALIZER), expected);
     assert!(
         filter_needing_finalizer_change(Some(Arc::new(free)), PVC_FINALIZER).is_none(),
         "nothing to take away"
@@ -46,8 +48,9 @@ fn pvc_finalizer_is_added_when_missing() {
             .unwrap();
     let mut claim = PersistentVolumeClaim::default();
     claim.metadata.finalizers = Some(vec![PVC_FINALIZER.to_owned()]);
+    let action = FinalizerAction::new(object.as_ref(), false);
     assert_eq!(
-        plan(&ProtectedObject { object, used: false }, PVC_FINALIZER),
+        plan(&ProtectedObject { object, action }, PVC_FINALIZER),
         Plan::of(vec![Action::Update(claim.clone().into())])
     );
     assert!(
@@ -74,7 +77,7 @@ async fn terminating_pvcs_share_one_pod_list() {
     };
     let observe = async |name: &str| {
         let view = controller.observe(&Key::new("n", name)).await.unwrap().unwrap();
-        (view.used, lists.load(Ordering::Relaxed))
+        (view.action == FinalizerAction::Keep, lists.load(Ordering::Relaxed))
     };
     ["a", "b", "data"].into_iter().for_each(terminate);
     assert_eq!([observe("a").await, observe("b").await], [(false, 1), (false, 1)]);

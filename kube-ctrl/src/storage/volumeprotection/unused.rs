@@ -10,6 +10,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use std::sync::Arc;
 
 const UNUSED: &str = "Unused";
+/// The minor version of Kubernetes from which on PVCs have the condition.
+const UNUSED_SINCE_MINOR: u32 = 37;
 
 /// Sets a PVC's `Unused` condition according to whether any non-terminal pod references the PVC.
 #[derive(Debug)]
@@ -27,9 +29,30 @@ impl PvcUnusedConditionController {
     }
 }
 
+/// A PVC whose `Unused` condition does not reflect its usage.
+#[derive(Debug)]
+pub(crate) struct OutdatedClaim {
+    claim: Arc<PersistentVolumeClaim>,
+    usage: Usage,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Usage {
+    InUse,
+    Unused,
+}
+
+impl Usage {
+    fn condition_status(self) -> &'static str {
+        match self {
+            Self::InUse => "False",
+            Self::Unused => "True",
+        }
+    }
+}
+
 impl Reconcile for PvcUnusedConditionController {
-    /// A PVC whose `Unused` condition is out of date, and the condition's desired status.
-    type View = (Arc<PersistentVolumeClaim>, &'static str);
+    type View = OutdatedClaim;
 
     fn name(&self) -> &'static str {
         "persistentvolumeclaim-protection"
@@ -50,27 +73,29 @@ impl Reconcile for PvcUnusedConditionController {
     async fn observe(&self, key: &Key) -> Result<Option<Self::View>> {
         let claim = self.claims.get(key).filter(|claim| claim.metadata.deletion_timestamp.is_none());
         let Some(claim) = claim else { return Ok(None) };
-        let desired =
-            if self.pods.by_index(storage::BY_CLAIM, &key.to_string()).is_empty() { "True" } else { "False" };
+        let users = self.pods.by_index(storage::BY_CLAIM, &key.to_string());
+        let usage = if users.is_empty() { Usage::Unused } else { Usage::InUse };
+
         let mut conditions = claim.status.iter().flat_map(|status| status.conditions.iter().flatten());
-        let is_up_to_date = conditions.any(|existing| existing.type_ == UNUSED && existing.status == desired);
-        if is_up_to_date || !self.informers.is_at_least(37).await? {
+        let is_up_to_date = conditions
+            .any(|existing| existing.type_ == UNUSED && existing.status == usage.condition_status());
+        if is_up_to_date || !self.informers.is_at_least(UNUSED_SINCE_MINOR).await? {
             return Ok(None);
         }
-        Ok(Some((claim, desired)))
+        Ok(Some(OutdatedClaim { claim, usage }))
     }
 
-    fn plan(&self, (claim, status): &Self::View, now: Timestamp) -> Plan {
-        let (reason, message) = match *status {
-            "True" => ("NoPodsUsingPVC", "No pods are currently referencing this PVC"),
-            _ => ("PodUsingPVC", "A pod is currently referencing this PVC"),
+    fn plan(&self, view: &OutdatedClaim, now: Timestamp) -> Plan {
+        let (reason, message) = match view.usage {
+            Usage::Unused => ("NoPodsUsingPVC", "No pods are currently referencing this PVC"),
+            Usage::InUse => ("PodUsingPVC", "A pod is currently referencing this PVC"),
         };
-        let mut claim = PersistentVolumeClaim::clone(claim);
+        let mut claim = PersistentVolumeClaim::clone(&view.claim);
         let conditions = claim.status.get_or_insert_default().conditions.get_or_insert_default();
         conditions.retain(|existing| existing.type_ != UNUSED);
         conditions.push(PersistentVolumeClaimCondition {
             type_: UNUSED.to_owned(),
-            status: (*status).to_owned(),
+            status: view.usage.condition_status().to_owned(),
             reason: Some(reason.to_owned()),
             message: Some(message.to_owned()),
             last_transition_time: Some(Time(now)),

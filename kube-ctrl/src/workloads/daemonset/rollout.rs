@@ -110,13 +110,15 @@ impl DaemonSetPlanner<'_> {
         for pair in pairs {
             match (pair.new, pair.old) {
                 (Some(new), None) if self.is_available(new) => {}
+                (Some(_), None) => unavailable += 1,
                 (None, Some(old)) if self.is_available(old) => available_old.push(old.clone()),
                 // Replacing an unavailable pod costs no availability, so it needs no budget.
                 (None, Some(old)) => {
                     changes.delete.push(old.clone());
                     unavailable += 1;
                 }
-                _ => unavailable += 1,
+                // `manage` brings such a node back to one pod. Until then, it counts against the budget.
+                (None, None) | (Some(_), Some(_)) => unavailable += 1,
             }
         }
 

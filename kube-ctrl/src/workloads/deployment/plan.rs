@@ -72,32 +72,56 @@ fn plan_rollout(
 ) -> Plan {
     let deployment = sets.deployment;
 
-    let must_wait = if is_rolling(sets.spec) {
-        rollout::rolling_update(sets)
-    } else if rollout::scale_old_to_zero(sets) {
-        true
-    } else if has_running_old_pods(view, sets) {
-        // With `Recreate`, no new pod may run beside an old one.
-        tracing::debug!(deployment = %Key::of(deployment), "waiting for the old pods to terminate");
-        true
-    } else if sets.newest().is_none() {
+    let step = if is_rolling(sets.spec) { rolling_update_step(sets) } else { recreate_step(view, sets) };
+    if step == RolloutStep::NeedsNewReplicaSet {
         actions.extend(new_replica_set::create(sets, now));
         return Plan::of(actions);
-    } else {
-        rollout::reconcile_new_replica_set(sets);
-        false
-    };
+    }
     actions.extend(sets.update_actions());
 
     // The stored status may claim a complete rollout although the pods of an old ReplicaSet are still terminating.
     let is_complete =
         deployment.status.as_ref().is_some_and(|status| status::is_complete(deployment, status));
-    if is_complete && !must_wait {
+    if is_complete && step == RolloutStep::MayBeComplete {
         actions.extend(truncate_history(sets));
     }
 
     let status = status::rollout_status(sets, now);
     finish_with_status(deployment, actions, status, now)
+}
+
+/// The state of a rollout after one step of its strategy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RolloutStep {
+    /// Replicas are being moved, or old pods have yet to terminate.
+    InProgress,
+    /// The old pods are gone, so the `Recreate` strategy can create the new ReplicaSet.
+    NeedsNewReplicaSet,
+    /// The strategy waits for nothing, so the status tells whether the rollout is complete.
+    MayBeComplete,
+}
+
+fn rolling_update_step(sets: &mut PlannedReplicaSets<'_>) -> RolloutStep {
+    let has_scaled = rollout::rolling_update(sets);
+    if has_scaled { RolloutStep::InProgress } else { RolloutStep::MayBeComplete }
+}
+
+/// Takes one step of the `Recreate` strategy, under which no new pod may run beside an old one.
+fn recreate_step(view: &DeploymentReconcileInput, sets: &mut PlannedReplicaSets<'_>) -> RolloutStep {
+    let has_scaled_down = rollout::scale_old_to_zero(sets);
+    if has_scaled_down {
+        return RolloutStep::InProgress;
+    }
+    if has_running_old_pods(view, sets) {
+        tracing::debug!(deployment = %Key::of(sets.deployment), "waiting for the old pods to terminate");
+        return RolloutStep::InProgress;
+    }
+    if sets.newest().is_none() {
+        return RolloutStep::NeedsNewReplicaSet;
+    }
+
+    rollout::reconcile_new_replica_set(sets);
+    RolloutStep::MayBeComplete
 }
 
 /// Whether any old ReplicaSet may still have running pods, or be about to create some.

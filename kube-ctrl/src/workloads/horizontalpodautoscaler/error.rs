@@ -4,6 +4,7 @@
 
 use super::fetch_error::MetricsFetchError;
 use kube::core::ParseExpressionError;
+use std::fmt;
 
 /// An error from fetching one of an HPA's metrics, or from computing a replica count from it.
 #[derive(Debug, thiserror::Error)]
@@ -26,13 +27,31 @@ pub(super) enum MetricError {
     Calculation(#[from] CalculationError),
 }
 
-/// The reason why a metrics API gave no values. `api` is `resource`, `custom` or `external`.
+/// One of the aggregated APIs that serve metrics.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum MetricsApi {
+    Resource,
+    Custom,
+    External,
+}
+
+impl fmt::Display for MetricsApi {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Resource => "resource",
+            Self::Custom => "custom",
+            Self::External => "external",
+        })
+    }
+}
+
+/// The reason why a metrics API gave no values.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum MetricsApiError {
     #[error("unable to fetch metrics from {api} metrics API: {source}")]
-    Fetch { api: &'static str, source: MetricsFetchError },
+    Fetch { api: MetricsApi, source: MetricsFetchError },
     #[error("no metrics returned from {api} metrics API")]
-    Empty { api: &'static str },
+    Empty { api: MetricsApi },
     #[error(
         "unable to fetch metrics from custom metrics API: no custom metrics API (custom.metrics.k8s.io) registered"
     )]

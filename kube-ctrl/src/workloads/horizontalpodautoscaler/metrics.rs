@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::ScaleTarget;
-use super::error::{MetricError, MetricsApiError};
+use super::error::{MetricError, MetricsApi, MetricsApiError};
 use super::fetch_error::MetricsFetchError;
 use super::quantity::parse_milli;
 use crate::workloads::scales::ScaleClient;
@@ -76,7 +76,7 @@ impl MetricsClient<'_> {
             Err(MetricsFetchError::NotServed { .. }) => self.list_pod_metrics("v1").await,
             response => response,
         };
-        let pods = require_values("resource", response).map_err(|error| MetricError::Resource {
+        let pods = require_values(MetricsApi::Resource, response).map_err(|error| MetricError::Resource {
             resource: resource.to_owned(),
             source: Box::new(error),
         })?;
@@ -149,11 +149,12 @@ impl MetricsClient<'_> {
 
         let resource = format!("{}.external.metrics.k8s.io", metric.name);
         let response = self.list_values(&path, &query, &resource).await;
-        let values = require_values("external", response).map_err(|error| MetricError::External {
-            namespace: self.namespace.to_owned(),
-            metric: metric.name.clone(),
-            source: Box::new(error),
-        })?;
+        let values =
+            require_values(MetricsApi::External, response).map_err(|error| MetricError::External {
+                namespace: self.namespace.to_owned(),
+                metric: metric.name.clone(),
+                source: Box::new(error),
+            })?;
         Ok(total(&values))
     }
 
@@ -203,7 +204,7 @@ impl MetricsClient<'_> {
                 format!("/apis/custom.metrics.k8s.io/{version}/namespaces/{}/{subpath}", self.namespace);
             let response = self.list_values(&path, query, "pods.custom.metrics.k8s.io").await;
             if !matches!(response, Err(MetricsFetchError::NotServed { .. })) {
-                return require_values("custom", response);
+                return require_values(MetricsApi::Custom, response);
             }
         }
         Err(MetricsApiError::CustomApiNotServed)
@@ -231,7 +232,7 @@ impl MetricsClient<'_> {
 
 /// Returns the values of a response. An empty list is an error, since it must not be mistaken for zero load.
 fn require_values<T>(
-    api: &'static str,
+    api: MetricsApi,
     response: Result<Vec<T>, MetricsFetchError>,
 ) -> Result<Vec<T>, MetricsApiError> {
     let values = response.map_err(|source| MetricsApiError::Fetch { api, source })?;

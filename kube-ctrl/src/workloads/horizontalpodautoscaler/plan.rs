@@ -2,7 +2,7 @@
 
 use super::history::Rescale;
 use super::limits::ScalingLimits;
-use super::proposal::{FailedProposals, HighestProposal, highest_proposal, metric_statuses};
+use super::proposal::{FailedProposals, FailureOrigin, HighestProposal, highest_proposal, metric_statuses};
 use super::status::{ABLE_TO_SCALE, HpaStatusBuilder, SCALED_TO_ZERO, SCALING_ACTIVE, SCALING_LIMITED};
 use super::{AutoscalerReconcileInput, ScaleTarget, is_paused, min_replicas};
 use crate::error::Error;
@@ -219,14 +219,14 @@ impl<'a> Evaluator<'a> {
         let first = failures.first;
         self.builder.set_false(SCALING_ACTIVE, first.reason, first.message.clone());
 
-        let message = match &first.summary_prefix {
-            Some(prefix) => format!(
-                "invalid metrics ({} invalid out of {}), first error is: {prefix}{}",
+        let message = match &first.origin {
+            FailureOrigin::Metric { subject, .. } => format!(
+                "invalid metrics ({} invalid out of {}), first error is: failed to get {subject} metric value: {}",
                 failures.count,
                 self.view.proposals.len(),
                 first.cause
             ),
-            None => first.cause.clone(),
+            FailureOrigin::Selector => first.cause.clone(),
         };
         self.warn("FailedComputeMetricsReplicas", message);
     }

@@ -78,7 +78,7 @@ pub(super) fn metric_statuses(proposals: &[ReplicaProposalResult]) -> Option<Vec
     for result in proposals {
         match result {
             Ok(proposal) => statuses.push(proposal.status.clone()),
-            Err(failure) if failure.is_about_selector() => {}
+            Err(failure) if failure.origin == FailureOrigin::Selector => {}
             Err(_) => statuses.push(MetricStatus::default()),
         }
     }
@@ -95,22 +95,38 @@ pub(super) struct MetricFailure {
     /// The reason of the warning Event, whose message is `cause`.
     pub(super) event_reason: &'static str,
     pub(super) cause: String,
-    /// The text that precedes `cause` in the `FailedComputeMetricsReplicas` Event, or `None` if the target's selector
-    /// is at fault, not a metric.
-    pub(super) summary_prefix: Option<String>,
+    pub(super) origin: FailureOrigin,
+}
+
+/// The part of an HPA's input that is at fault.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum FailureOrigin {
+    /// The target's selector is unusable, so no metric was fetched.
+    Selector,
+    /// One metric has failed.
+    Metric {
+        /// The metric's name in the `FailedComputeMetricsReplicas` Event, such as `cpu resource`.
+        subject: String,
+        /// Whether the metric's `type` is one that the API defines.
+        has_known_type: bool,
+    },
 }
 
 impl MetricFailure {
     /// Describes the failure of one metric.
     pub(super) fn of_metric(metric: &MetricSpec, error: &MetricError) -> Self {
-        let reason = failure_reason(metric);
+        let reason_for_type = failure_reason(metric);
+        let reason = reason_for_type.unwrap_or(INVALID_SOURCE_TYPE);
         let cause = format!("{}{error}", resource_error_prefix(metric));
         Self {
             reason,
             message: format!("the HPA was unable to compute the replica count: {cause}"),
             event_reason: reason,
             cause,
-            summary_prefix: Some(summary_prefix(metric)),
+            origin: FailureOrigin::Metric {
+                subject: subject(metric),
+                has_known_type: reason_for_type.is_some(),
+            },
         }
     }
 
@@ -121,7 +137,7 @@ impl MetricFailure {
             message: "the HPA target's scale is missing a selector".into(),
             event_reason: "SelectorRequired",
             cause: "selector is required".into(),
-            summary_prefix: None,
+            origin: FailureOrigin::Selector,
         }
     }
 
@@ -142,26 +158,29 @@ impl MetricFailure {
 
     /// Whether the HPA's spec names a type of metric that does not exist.
     pub(super) fn is_invalid_source_type(&self) -> bool {
-        self.reason == INVALID_SOURCE_TYPE
+        matches!(self.origin, FailureOrigin::Metric { has_known_type: false, .. })
     }
 
     fn of_selector(reason: &'static str, message: String) -> Self {
-        Self { reason, event_reason: reason, cause: message.clone(), message, summary_prefix: None }
-    }
-
-    fn is_about_selector(&self) -> bool {
-        self.summary_prefix.is_none()
+        Self {
+            reason,
+            event_reason: reason,
+            cause: message.clone(),
+            message,
+            origin: FailureOrigin::Selector,
+        }
     }
 }
 
-fn failure_reason(metric: &MetricSpec) -> &'static str {
+/// Returns the reason for a failed metric's condition and Event, or `None` if the metric's type is unknown.
+fn failure_reason(metric: &MetricSpec) -> Option<&'static str> {
     match metric.type_.as_str() {
-        "Object" => "FailedGetObjectMetric",
-        "Pods" => "FailedGetPodsMetric",
-        "Resource" => "FailedGetResourceMetric",
-        "ContainerResource" => "FailedGetContainerResourceMetric",
-        "External" => "FailedGetExternalMetric",
-        _ => INVALID_SOURCE_TYPE,
+        "Object" => Some("FailedGetObjectMetric"),
+        "Pods" => Some("FailedGetPodsMetric"),
+        "Resource" => Some("FailedGetResourceMetric"),
+        "ContainerResource" => Some("FailedGetContainerResourceMetric"),
+        "External" => Some("FailedGetExternalMetric"),
+        _ => None,
     }
 }
 
@@ -182,8 +201,8 @@ fn resource_error_prefix(metric: &MetricSpec) -> String {
     }
 }
 
-fn summary_prefix(metric: &MetricSpec) -> String {
-    let subject = if let Some(source) = &metric.resource {
+fn subject(metric: &MetricSpec) -> String {
+    if let Some(source) = &metric.resource {
         format!("{} resource", source.name)
     } else if let Some(source) = &metric.container_resource {
         format!("{} container", source.container)
@@ -191,6 +210,5 @@ fn summary_prefix(metric: &MetricSpec) -> String {
         format!("{} external", source.metric.name)
     } else {
         metric.type_.to_lowercase()
-    };
-    format!("failed to get {subject} metric value: ")
+    }
 }
