@@ -86,12 +86,10 @@ impl<'a> UntypedApi<'a> {
 
     /// Deletes an object with a UID precondition; an empty UID means no precondition.
     pub async fn delete(&self, name: &str, uid: &str) -> kube::Result<()> {
-        let uid = Some(uid.to_owned()).filter(|uid| !uid.is_empty());
+        let uid = if uid.is_empty() { None } else { Some(uid.to_owned()) };
         let preconditions = Some(Preconditions { uid, resource_version: None });
-        self.send_discarding_body(
-            self.path.delete(name, &DeleteParams { preconditions, ..DeleteParams::default() }),
-        )
-        .await
+        let params = DeleteParams { preconditions, ..DeleteParams::default() };
+        self.send_discarding_body(self.path.delete(name, &params)).await
     }
 
     /// Sends a request and discards the response body as it streams in. Buffering it as a string would add to

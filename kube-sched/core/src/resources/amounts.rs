@@ -23,13 +23,31 @@ pub struct Amounts {
 }
 
 impl Amounts {
-    /// Adds `other` multiplied by `sign`, with saturating arithmetic.
-    pub(crate) fn add(&mut self, other: &Self, sign: i64) {
-        self.milli_cpu = self.milli_cpu.saturating_add(other.milli_cpu.saturating_mul(sign));
-        self.memory = self.memory.saturating_add(other.memory.saturating_mul(sign));
+    /// Adds or subtracts `other`, with saturating arithmetic.
+    pub(crate) fn adjust(&mut self, other: &Self, adjustment: Adjustment) {
+        self.milli_cpu = self.milli_cpu.saturating_add(adjustment.signed(other.milli_cpu));
+        self.memory = self.memory.saturating_add(adjustment.signed(other.memory));
         self.ephemeral_storage =
-            self.ephemeral_storage.saturating_add(other.ephemeral_storage.saturating_mul(sign));
-        self.pods = self.pods.saturating_add(other.pods.saturating_mul(sign));
+            self.ephemeral_storage.saturating_add(adjustment.signed(other.ephemeral_storage));
+        self.pods = self.pods.saturating_add(adjustment.signed(other.pods));
+    }
+}
+
+/// Whether something is added to a total or removed from it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Adjustment {
+    Add,
+    Remove,
+}
+
+impl Adjustment {
+    /// Returns the change of the total for this `amount`.
+    #[inline]
+    pub(crate) fn signed(self, amount: i64) -> i64 {
+        match self {
+            Self::Add => amount,
+            Self::Remove => amount.saturating_neg(),
+        }
     }
 }
 
@@ -87,8 +105,8 @@ impl Resources {
 
     /// Adds the amounts of `other`, resource by resource.
     pub(crate) fn add(&mut self, other: &Self) {
-        self.base.add(&other.base, 1);
-        add_extended(&mut self.extended, &other.extended, 1);
+        self.base.adjust(&other.base, Adjustment::Add);
+        adjust_extended(&mut self.extended, &other.extended, Adjustment::Add);
     }
 
     /// Sets each resource to the maximum of `self` and `other`.
@@ -119,14 +137,19 @@ fn extended_amount_mut<'a>(extended: &'a mut Vec<(Arc<str>, i64)>, name: &str) -
             index
         }
     };
-    &mut extended[index].1
+    let (_, amount) = &mut extended[index];
+    amount
 }
 
-/// Adds `other` multiplied by `sign` to `extended`, and removes entries that become zero.
-pub(crate) fn add_extended(extended: &mut Vec<(Arc<str>, i64)>, other: &[(Arc<str>, i64)], sign: i64) {
+/// Adds `other` to `extended` or subtracts it, and removes entries that become zero.
+pub(crate) fn adjust_extended(
+    extended: &mut Vec<(Arc<str>, i64)>,
+    other: &[(Arc<str>, i64)],
+    adjustment: Adjustment,
+) {
     for (name, amount) in other {
         let slot = extended_amount_mut(extended, name);
-        *slot = slot.saturating_add(amount.saturating_mul(sign));
+        *slot = slot.saturating_add(adjustment.signed(*amount));
     }
     extended.retain(|(_, amount)| *amount != 0);
 }

@@ -4,8 +4,8 @@ mod amounts;
 mod quantity;
 mod requests;
 
+pub(crate) use amounts::{Adjustment, adjust_extended, amount_of};
 pub use amounts::{Amounts, Resources};
-pub(crate) use amounts::{add_extended, amount_of};
 pub use quantity::{milli_value, value};
 pub use requests::{effective_requests, nonzero_requests};
 pub(crate) use requests::{

@@ -17,11 +17,17 @@ const DEFAULT_MILLI_CPU: i64 = 100;
 /// The memory that scoring assumes for a container without a memory request, in bytes.
 const DEFAULT_MEMORY: i64 = 200 * 1024 * 1024;
 
-const CPU: (&str, i64) = ("cpu", DEFAULT_MILLI_CPU);
-const MEMORY: (&str, i64) = ("memory", DEFAULT_MEMORY);
+/// The resources for which a container without a request gets the default one.
+#[derive(Clone, Copy)]
+struct DefaultRequests {
+    cpu: bool,
+    memory: bool,
+}
 
-/// The default requests, by resource name, for containers that do not specify them.
-type DefaultRequests = &'static [(&'static str, i64)];
+impl DefaultRequests {
+    const NONE: Self = Self { cpu: false, memory: false };
+    const ALL: Self = Self { cpu: true, memory: true };
+}
 
 /// The effective requests of a pod, as used by filters.
 ///
@@ -36,9 +42,10 @@ pub fn effective_requests(pod: &Pod) -> Result<Resources, Error> {
 }
 
 pub(crate) fn requests_of_defaulted(pod: &Pod) -> Result<Resources, Error> {
-    total(pod, &[])
+    total(pod, DefaultRequests::NONE)
 }
 
+/// Applies the API server's defaults to a pod that no server has stored.
 fn defaulted(pod: &Pod) -> Cow<'_, Pod> {
     let mut pod = Cow::Borrowed(pod);
     if !is_stored(&pod.metadata)
@@ -63,15 +70,17 @@ pub(crate) fn nonzero_requests_of_defaulted(pod: &Pod) -> Result<Resources, Erro
     let Some(spec) = &pod.spec else {
         return Ok(Resources::default());
     };
-    if pod_level_names(spec).next().is_none() {
-        return total(pod, &[CPU, MEMORY]);
-    }
-    match (specifies_resource(pod, spec, "cpu"), specifies_resource(pod, spec, "memory")) {
-        (false, false) => total(pod, &[CPU, MEMORY]),
-        (false, true) => total(pod, &[CPU]),
-        (true, false) => total(pod, &[MEMORY]),
-        (true, true) => total(pod, &[]),
-    }
+
+    let has_pod_level_requests = pod_level_names(spec).next().is_some();
+    let defaults = if has_pod_level_requests {
+        DefaultRequests {
+            cpu: !specifies_resource(pod, spec, "cpu"),
+            memory: !specifies_resource(pod, spec, "memory"),
+        }
+    } else {
+        DefaultRequests::ALL
+    };
+    total(pod, defaults)
 }
 
 /// Like [`nonzero_requests`], but counts only containers and overhead, ignoring pod-level requests.
@@ -79,7 +88,7 @@ pub(crate) fn nonzero_requests_of_containers(pod: &Pod) -> Result<Resources, Err
     let Some(spec) = &pod.spec else {
         return Ok(Resources::default());
     };
-    let mut sum = sum_container_requests(pod, spec, &[CPU, MEMORY])?;
+    let mut sum = sum_container_requests(pod, spec, DefaultRequests::ALL)?;
     if let Some(overhead) = &spec.overhead {
         sum.add(&Resources::parse(overhead)?);
     }
@@ -162,9 +171,13 @@ fn sum_container_requests(pod: &Pod, spec: &PodSpec, defaults: DefaultRequests) 
     let mut sum = PodResourceTotal::default();
     for container in spec.init_containers.iter().flatten() {
         let requests = container_requests(container, running_init, infeasible, defaults)?;
-        match container.restart_policy.as_deref() {
-            Some("Always") => sum.stays(&requests),
-            _ => sum.ends(requests),
+
+        // A sidecar keeps running beside all later containers, while a regular init container ends before the next.
+        let is_sidecar = container.restart_policy.as_deref() == Some("Always");
+        if is_sidecar {
+            sum.stays(&requests);
+        } else {
+            sum.ends(requests);
         }
     }
     for container in &spec.containers {
@@ -218,10 +231,14 @@ fn container_requests(
     for list in lists.into_iter().flatten() {
         requests.max(&Resources::parse(list)?);
     }
-    for (name, amount) in defaults {
-        if !lists.iter().flatten().any(|list| list.contains_key(*name)) {
-            *requests.amount_mut(name) = *amount;
-        }
+
+    // An explicit zero is kept, so the lists decide and not the amounts.
+    let is_requested = |name: &str| lists.iter().flatten().any(|list| list.contains_key(name));
+    if defaults.cpu && !is_requested("cpu") {
+        requests.base.milli_cpu = DEFAULT_MILLI_CPU;
+    }
+    if defaults.memory && !is_requested("memory") {
+        requests.base.memory = DEFAULT_MEMORY;
     }
     Ok(requests)
 }

@@ -46,17 +46,27 @@ impl SelectingKind {
 pub(super) struct DefaultSpreadSelectors {
     /// The selectors by kind and `namespace/name`.
     all: CowMap<(SelectingKind, Arc<str>), LabelQuery>,
-    /// The namespace and selector of each Service.
-    services: SelectorIndex<(Arc<str>, LabelQuery)>,
-    /// The total number of stored selectors.
+    /// The selectors of Services again, by label. Unlike its controller, a pod does not name its Services.
+    services: SelectorIndex<ServiceSelector>,
+    /// The number of entries in `all`. While it is zero, pods need no lookup.
     count: usize,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+struct ServiceSelector {
+    namespace: Arc<str>,
+    query: LabelQuery,
 }
 
 fn required_labels<'a>(
     namespace: &'a str,
     query: &'a LabelQuery,
 ) -> impl Iterator<Item = NamespacedLabel<'a>> {
-    query.required_labels().map(move |(key, value)| (Some(namespace), key, value))
+    query.required_labels().map(move |(key, value)| NamespacedLabel {
+        namespace: Some(namespace),
+        key,
+        value,
+    })
 }
 
 impl Snapshot {
@@ -75,7 +85,7 @@ impl Snapshot {
         let Some(query) = LabelQuery::parse(selector).filter(|query| !query.is_empty()) else { return };
         self.default_selectors.count += 1;
         if kind == SelectingKind::Service {
-            let service = (namespace.into(), query.clone());
+            let service = ServiceSelector { namespace: namespace.into(), query: query.clone() };
             self.default_selectors.services.insert(required_labels(namespace, &query), service);
         }
         self.default_selectors.all.insert((kind, format!("{namespace}/{name}").into()), query);
@@ -87,8 +97,8 @@ impl Snapshot {
         let Some(query) = self.default_selectors.all.remove(&key) else { return };
         self.default_selectors.count -= 1;
         if kind == SelectingKind::Service {
-            let service = (namespace.into(), query);
-            self.default_selectors.services.remove(required_labels(namespace, &service.1), &service);
+            let service = ServiceSelector { namespace: namespace.into(), query };
+            self.default_selectors.services.remove(required_labels(namespace, &service.query), &service);
         }
     }
 
@@ -99,7 +109,7 @@ impl Snapshot {
         }
 
         let mut combined = LabelQuery::default();
-        for (namespace, query) in self.default_selectors.services.candidates(pod) {
+        for ServiceSelector { namespace, query } in self.default_selectors.services.candidates(pod) {
             if **namespace == *pod.namespace() && query.matches(pod.labels()) {
                 combined = combined.and(query);
             }

@@ -8,6 +8,24 @@ use super::{NodeId, Snapshot};
 use crate::node::NodeInfo;
 use crate::terms::PER_NODE;
 
+/// The domain ID of each node, for one topology key.
+///
+/// The IDs are stored plus one, so that zero, the default value of a column, stands for a node without the key.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct NodeDomains(ChunkedCowVec<u32>);
+
+impl NodeDomains {
+    /// Returns a node's domain ID, if it has the topology key.
+    #[inline]
+    pub(crate) fn get(&self, node: NodeId) -> Option<usize> {
+        (self.0.at(node.index()) as usize).checked_sub(1)
+    }
+
+    fn set(&mut self, node: NodeId, domain: Option<u32>) {
+        *self.0.make_mut(node.index()) = domain.map_or(0, |id| id + 1);
+    }
+}
+
 /// The domains of one topology key, which is a node label or [`PER_NODE`].
 #[derive(Debug, Clone, Default)]
 pub(crate) struct TopologyDomains {
@@ -16,8 +34,7 @@ pub(crate) struct TopologyDomains {
     pub(super) ref_count: usize,
     /// The label values in use, interned as domain IDs.
     pub(super) values: Interner<Arc<str>>,
-    /// Each node's domain ID plus one; zero for a node without the label.
-    pub(super) slots: ChunkedCowVec<u32>,
+    pub(super) by_node: NodeDomains,
     /// The number of nodes that have the label.
     pub(super) node_count: usize,
 }
@@ -26,22 +43,28 @@ impl TopologyDomains {
     /// Returns a node's domain ID, if it has the label.
     #[inline]
     pub(super) fn domain_of(&self, node: NodeId) -> Option<usize> {
-        (self.slots.at(node.index()) as usize).checked_sub(1)
+        self.by_node.get(node)
+    }
+
+    /// Whether a counter uses these domains. An unused entry stays in the list, since counters refer to the others by
+    /// index.
+    fn is_in_use(&self) -> bool {
+        self.ref_count > 0
     }
 
     /// Sets or clears a node's label value.
     fn set(&mut self, node: NodeId, value: Option<Arc<str>>) {
-        if let Some(slot) = self.domain_of(node) {
-            self.values.release(u32::try_from(slot).unwrap_or(u32::MAX));
+        if let Some(old) = self.domain_of(node) {
+            self.values.release(u32::try_from(old).unwrap_or(u32::MAX));
             self.node_count -= 1;
         }
 
-        let mut slot = 0;
+        let mut domain = None;
         if let Some(value) = value {
-            slot = self.values.acquire(&value) + 1;
+            domain = Some(self.values.acquire(&value));
             self.node_count += 1;
         }
-        *self.slots.make_mut(node.index()) = slot;
+        self.by_node.set(node, domain);
     }
 }
 
@@ -54,11 +77,16 @@ fn topology_value(info: &NodeInfo, key: &str) -> Option<Arc<str>> {
 }
 
 impl Snapshot {
+    /// Returns the domains of a topology key, if a counter uses it.
+    pub(super) fn topology(&self, key: &str) -> Option<&TopologyDomains> {
+        self.topologies.iter().find(|topology| topology.is_in_use() && *topology.key == *key)
+    }
+
     /// Increments the reference count of a topology key's domains and returns their index, grouping the nodes
     /// by that key on first use.
     pub(super) fn acquire_topology(&mut self, key: &Arc<str>) -> usize {
         let existing =
-            self.topologies.iter().position(|topology| topology.ref_count > 0 && topology.key == *key);
+            self.topologies.iter().position(|topology| topology.is_in_use() && topology.key == *key);
         let index = existing.unwrap_or_else(|| self.build_topology(key));
         Arc::make_mut(&mut self.topologies)[index].ref_count += 1;
         index
@@ -79,8 +107,9 @@ impl Snapshot {
                 topology.set(node.id(), Some(value));
             }
         }
+
         let topologies = Arc::make_mut(&mut self.topologies);
-        match topologies.iter().position(|topology| topology.ref_count == 0) {
+        match topologies.iter().position(|topology| !topology.is_in_use()) {
             Some(free) => {
                 topologies[free] = topology;
                 free
@@ -96,9 +125,10 @@ impl Snapshot {
     pub(super) fn update_node_domains(&mut self, id: NodeId, new: Option<&NodeInfo>) {
         let old = self.infos.get(id.index()).cloned().flatten();
         let mut moved = Vec::new();
-        for (index, topology) in
-            self.topologies.iter().enumerate().filter(|(_, topology)| topology.ref_count > 0)
-        {
+        for (index, topology) in self.topologies.iter().enumerate() {
+            if !topology.is_in_use() {
+                continue;
+            }
             let before = old.as_deref().and_then(|info| topology_value(info, &topology.key));
             let after = new.and_then(|info| topology_value(info, &topology.key));
             if before != after {

@@ -9,10 +9,16 @@ use super::map::CowMap;
 #[derive(Debug)]
 pub(crate) struct Interner<T> {
     ids: CowMap<T, u32>,
-    /// The value and reference count of each ID.
-    values: ChunkedCowVec<Option<(T, u32)>>,
+    /// The value of each ID; `None` for a free one.
+    values: ChunkedCowVec<Option<Interned<T>>>,
     /// The released IDs, which are reused first so that vectors indexed by ID stay small.
     free: ChunkedCowVec<u32>,
+}
+
+#[derive(Debug, Clone)]
+struct Interned<T> {
+    value: T,
+    ref_count: u32,
 }
 
 impl<T> Clone for Interner<T> {
@@ -31,14 +37,15 @@ impl<T: Eq + Hash + Clone> Interner<T> {
     /// Returns the ID of `value` and increments its reference count.
     pub(crate) fn acquire(&mut self, value: &T) -> u32 {
         if let Some(&id) = self.ids.get(value) {
-            if let Some((_, ref_count)) = self.values.make_mut(id as usize) {
-                *ref_count += 1;
+            if let Some(interned) = self.values.make_mut(id as usize) {
+                interned.ref_count += 1;
             }
             return id;
         }
+
         let fresh = u32::try_from(self.values.len()).unwrap_or(u32::MAX);
         let id = self.free.pop().unwrap_or(fresh);
-        *self.values.make_mut(id as usize) = Some((value.clone(), 1));
+        *self.values.make_mut(id as usize) = Some(Interned { value: value.clone(), ref_count: 1 });
         self.ids.insert(value.clone(), id);
         id
     }
@@ -46,7 +53,7 @@ impl<T: Eq + Hash + Clone> Interner<T> {
     /// Decrements the reference count of `id`, freeing the ID at zero.
     pub(crate) fn release(&mut self, id: u32) {
         let slot = self.values.make_mut(id as usize);
-        let Some((value, ref_count)) = slot else { return };
+        let Some(Interned { value, ref_count }) = slot else { return };
         *ref_count -= 1;
         if *ref_count == 0 {
             let value = value.clone();
@@ -66,7 +73,7 @@ impl<T: Eq + Hash + Clone> Interner<T> {
 
     /// Returns the value with this ID.
     pub(crate) fn value(&self, id: u32) -> Option<&T> {
-        self.values.get(id as usize)?.as_ref().map(|(value, _)| value)
+        self.values.get(id as usize)?.as_ref().map(|interned| &interned.value)
     }
 
     /// Returns the IDs in use.

@@ -40,7 +40,7 @@ impl PodLabelIndex {
     fn change(&mut self, node: NodeId, pod: &PodInfo, change: impl Fn(Entry<'_, NodeId, u32>)) {
         let Some(labels) = pod.labels() else { return };
         for (key, value) in labels {
-            let label = label_hash((Some(pod.namespace()), key, value));
+            let label = label_hash(NamespacedLabel { namespace: Some(pod.namespace()), key, value });
             let mut nodes = self.0.remove(&label).unwrap_or_default();
             change(Arc::make_mut(&mut nodes).entry(node));
             if !nodes.is_empty() {
@@ -54,7 +54,7 @@ impl PodLabelIndex {
     pub(super) fn candidate_nodes(&self, query: &PodQuery) -> Option<Vec<NodeId>> {
         let found = query
             .required_labels()
-            .filter(|(namespace, ..)| namespace.is_some())
+            .filter(|label| label.namespace.is_some())
             .map(|label| self.0.get(&label_hash(label)));
         let rarest = found.min_by_key(|nodes| nodes.map_or(0, |nodes| nodes.len()))?;
         Some(rarest.into_iter().flat_map(|nodes| nodes.keys().copied()).collect())

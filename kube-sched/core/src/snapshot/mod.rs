@@ -46,11 +46,13 @@ use crate::shared::Interners;
 use budgets::PdbsByNamespace;
 pub(crate) use column::ChunkedCowVec;
 use default_selectors::DefaultSpreadSelectors;
+pub(crate) use domains::NodeDomains;
 use domains::TopologyDomains;
 use interner::Interner;
 use label_index::PodLabelIndex;
 pub(crate) use map::CowMap;
-use nodes::TaintSet;
+use nodes::{ImageSummary, TaintSet};
+use pods::BindingState;
 use tallies::{TallyRef, TopologyDomainPodCounts};
 
 pub(crate) use budgets::DisruptionBudget;
@@ -89,6 +91,7 @@ pub struct Snapshot {
     order: ChunkedCowVec<NodeId>,
     /// Each node's index in `order`.
     position: ChunkedCowVec<u32>,
+    /// The IDs that have neither a Node nor pods, which are reused first.
     free: ChunkedCowVec<NodeId>,
     by_name: CowMap<Arc<str>, NodeId>,
 
@@ -96,9 +99,12 @@ pub struct Snapshot {
     infos: ChunkedCowVec<Option<Arc<NodeInfo>>>,
     allocatable: ChunkedCowVec<Amounts>,
     requested: ChunkedCowVec<Amounts>,
+    /// Like `requested`, with the defaults that scoring assumes for containers without requests.
     nonzero: ChunkedCowVec<Amounts>,
     unschedulable: ChunkedCowVec<bool>,
+    /// Each node's ID in `taints`.
     taint_sets: ChunkedCowVec<u32>,
+    /// Each node's labels as their IDs in `label_keys` and `label_values`, sorted by key.
     labels: ChunkedCowVec<Arc<[(u32, u32)]>>,
     extended_requested: ChunkedCowVec<Arc<ExtendedResourceAmounts>>,
     ports: ChunkedCowVec<Arc<Vec<HostPort>>>,
@@ -109,11 +115,15 @@ pub struct Snapshot {
     node_properties_stamp: u64,
 
     pods_by_key: CowMap<Arc<str>, AssignedPod>,
+    /// The number of entries in `pods_by_key`, since a `CowMap` keeps no count.
     assigned: usize,
+    /// The number of those pods that are only assumed.
     assumed: usize,
     /// The nominated pods, by node name.
     nominated: CowMap<Arc<str>, Arc<Vec<Arc<PodInfo>>>>,
+    /// The node of each nominated pod, by pod key.
     nominated_nodes: CowMap<Arc<str>, Arc<str>>,
+    /// The number of entries in `nominated_nodes`. While it is zero, a cycle skips the lookup for each node.
     nominations: usize,
     budgets: PdbsByNamespace,
     /// The generation of the PDBs, renewed whenever one changes.
@@ -121,8 +131,8 @@ pub struct Snapshot {
     label_keys: Interner<Arc<str>>,
     label_values: Interner<Arc<str>>,
     taints: Interner<TaintSet>,
-    /// The size in bytes of each image, and the number of nodes that have it.
-    images: CowMap<Arc<str>, (i64, u32)>,
+    /// The images that any node has, by name.
+    images: CowMap<Arc<str>, ImageSummary>,
     pub(crate) storage: Arc<Storage>,
     pub(crate) devices: Arc<Devices>,
     gangs: Arc<Gangs>,
@@ -151,7 +161,7 @@ struct AssignedPod {
     node: NodeId,
     node_name: Arc<str>,
     pod: Arc<PodInfo>,
-    assumed: bool,
+    binding: BindingState,
     /// The per-domain counters that the pod's affinity terms and spread constraints need.
     tally_refs: Arc<[TallyRef]>,
 }
@@ -238,8 +248,7 @@ impl Snapshot {
     #[must_use]
     pub fn node(&self, name: &str) -> Option<NodeView<'_>> {
         let id = *self.by_name.get(name)?;
-        self.infos.get(id.index())?.as_ref()?;
-        Some(self.view(id))
+        if self.has_node_object(id) { Some(self.view(id)) } else { None }
     }
 
     /// The node with the given ID.
@@ -275,7 +284,7 @@ impl Snapshot {
     /// Whether the pod with this key is assumed and not confirmed yet.
     #[must_use]
     pub fn is_assumed(&self, key: &str) -> bool {
-        self.pods_by_key.get(key).is_some_and(|assigned| assigned.assumed)
+        self.pods_by_key.get(key).is_some_and(|assigned| assigned.binding == BindingState::Assumed)
     }
 
     /// The interned ID of a label key, if a node has it.
@@ -293,7 +302,7 @@ impl Snapshot {
     /// The size in bytes of an image, and the number of nodes that have it.
     #[must_use]
     pub fn image(&self, name: &str) -> Option<(i64, u32)> {
-        self.images.get(name).copied()
+        self.images.get(name).map(|image| (image.size, image.nodes))
     }
 
     /// Returns the generation of all Node objects, which is renewed when a Node changes but not when its pods do.

@@ -30,7 +30,21 @@ impl Hash for TaintSet {
     }
 }
 
+/// An image that at least one node has.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ImageSummary {
+    /// The size in bytes.
+    pub(super) size: i64,
+    /// The number of nodes that have the image.
+    pub(super) nodes: u32,
+}
+
 impl Snapshot {
+    /// Whether the ID has a Node. It may instead only hold pods whose Node is not yet known or was deleted.
+    pub(super) fn has_node_object(&self, id: NodeId) -> bool {
+        self.view(id).info().is_some()
+    }
+
     /// Adds or updates a node, keeping its pods.
     pub fn upsert_node(&mut self, node: Arc<NodeInfo>) -> NodeId {
         let id = self.get_or_create_slot(&node.name);
@@ -39,7 +53,7 @@ impl Snapshot {
         self.mark_changed(id);
         self.node_properties_stamp = next_stamp();
 
-        if self.infos.get(index).is_some_and(Option::is_some) {
+        if self.has_node_object(id) {
             self.release_interned(id);
         } else {
             *self.position.make_mut(index) = u32::try_from(self.order.len()).unwrap_or(u32::MAX);
@@ -59,9 +73,13 @@ impl Snapshot {
 
         for (image, size) in &node.images {
             // As in upstream, the image size reported by the first node is used if nodes disagree.
-            let (size, nodes) = self.images.get(image).copied().unwrap_or((*size, 0));
-            self.images.insert(Arc::clone(image), (size, nodes + 1));
+            let summary = match self.images.get(image) {
+                Some(known) => ImageSummary { size: known.size, nodes: known.nodes + 1 },
+                None => ImageSummary { size: *size, nodes: 1 },
+            };
+            self.images.insert(Arc::clone(image), summary);
         }
+
         *self.allocatable.make_mut(index) = node.allocatable.base;
         *self.unschedulable.make_mut(index) = node.unschedulable;
         *self.infos.make_mut(index) = Some(node);
@@ -72,7 +90,7 @@ impl Snapshot {
     pub fn remove_node(&mut self, name: &str) {
         let Some(id) = self.by_name.get(name).copied() else { return };
         let index = id.index();
-        if self.infos.get(index).is_none_or(Option::is_none) {
+        if !self.has_node_object(id) {
             return;
         }
 
@@ -108,13 +126,13 @@ impl Snapshot {
 
     /// Frees a node ID once it has neither a Node nor pods.
     pub(super) fn free_if_empty(&mut self, id: NodeId, name: &str) {
-        let empty = self.pods.get(id.index()).is_none_or(|pods| pods.is_empty());
-        if empty && self.infos.get(id.index()).is_none_or(Option::is_none) {
+        if self.view(id).pods().is_empty() && !self.has_node_object(id) {
             self.by_name.remove(name);
             self.free.push(id);
         }
     }
 
+    /// Releases a node's references to its labels, taints and images.
     fn release_interned(&mut self, id: NodeId) {
         let index = id.index();
         for &(key, value) in std::mem::take(self.labels.make_mut(index)).iter() {
@@ -122,15 +140,15 @@ impl Snapshot {
             self.label_values.release(value);
         }
         self.taints.release(self.taint_sets.at(index));
-        let Some(info) = self.infos.get(index).cloned().flatten() else { return };
+
+        let Some(info) = self.view(id).info().cloned() else { return };
         for image in info.images.keys() {
-            match self.images.get(image).copied() {
-                Some((size, nodes)) if nodes > 1 => {
-                    self.images.insert(Arc::clone(image), (size, nodes - 1));
-                }
-                _ => {
-                    self.images.remove(image);
-                }
+            if let Some(&ImageSummary { size, nodes }) = self.images.get(image)
+                && nodes > 1
+            {
+                self.images.insert(Arc::clone(image), ImageSummary { size, nodes: nodes - 1 });
+            } else {
+                self.images.remove(image);
             }
         }
     }

@@ -4,7 +4,15 @@ use std::sync::Arc;
 
 use super::{AssignedPod, NodeId, NodeView, Snapshot, TallyRef};
 use crate::pod::PodInfo;
-use crate::resources::add_extended;
+use crate::resources::{Adjustment, adjust_extended};
+
+/// Whether the API server has confirmed that a pod is on its node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum BindingState {
+    /// The scheduler has chosen the node, and the binding has not been observed yet.
+    Assumed,
+    Confirmed,
+}
 
 /// The snapshot state that a preemption dry run updates when it removes or restores a pod.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,7 +31,7 @@ impl Snapshot {
         if pod.is_finished() {
             self.remove_pod(&pod.key);
         } else if let Some(node) = pod.node_name.clone() {
-            self.assign_pod(pod, node, false);
+            self.assign_pod(pod, node, BindingState::Confirmed);
         } else if !self.is_assumed(&pod.key) {
             self.remove_pod(&pod.key);
         }
@@ -35,7 +43,7 @@ impl Snapshot {
     /// [`Simulation::place`](crate::Simulation::place) reserves them.
     #[doc(alias = "AssumePod")]
     pub fn assume(&mut self, pod: &PodInfo, node: &Arc<str>) {
-        self.assign_pod(Arc::new(pod.bound_to(node)), Arc::clone(node), true);
+        self.assign_pod(Arc::new(pod.bound_to(node)), Arc::clone(node), BindingState::Assumed);
     }
 
     /// Forgets an assumed pod; does nothing once its binding is confirmed.
@@ -50,7 +58,7 @@ impl Snapshot {
     pub fn remove_pod(&mut self, key: &str) {
         if let Some(assigned) = self.pods_by_key.remove(key) {
             self.assigned -= 1;
-            if assigned.assumed {
+            if assigned.binding == BindingState::Assumed {
                 self.assumed -= 1;
             }
             self.unassign_pod(&assigned);
@@ -140,90 +148,102 @@ impl Snapshot {
     /// Temporarily removes a pod from a node for a dry run, keeping its assignment; [`resume`](Self::resume)
     /// restores it.
     pub(crate) fn suspend(&mut self, node: NodeId, pod: &Arc<PodInfo>, scope: DryRunUpdateScope) {
-        self.adjust_pod(node, pod, scope, -1);
+        self.adjust_pod(node, pod, scope, Adjustment::Remove);
     }
 
     /// Restores a pod that `suspend` removed.
     pub(crate) fn resume(&mut self, node: NodeId, pod: &Arc<PodInfo>, scope: DryRunUpdateScope) {
-        self.adjust_pod(node, pod, scope, 1);
+        self.adjust_pod(node, pod, scope, Adjustment::Add);
     }
 
-    fn adjust_pod(&mut self, node: NodeId, pod: &Arc<PodInfo>, scope: DryRunUpdateScope, sign: i64) {
+    fn adjust_pod(
+        &mut self,
+        node: NodeId,
+        pod: &Arc<PodInfo>,
+        scope: DryRunUpdateScope,
+        adjustment: Adjustment,
+    ) {
         if scope == DryRunUpdateScope::Cluster {
             let assigned = self.pods_by_key.get(&pod.key);
-            let holds = assigned.map_or_else(Arc::default, |assigned| Arc::clone(&assigned.tally_refs));
-            self.tally_pod(node, pod, &holds, sign);
+            let tally_refs = assigned.map_or_else(Arc::default, |assigned| Arc::clone(&assigned.tally_refs));
+            self.tally_pod(node, pod, &tally_refs, adjustment);
         }
-        self.update_node_usage(node, pod, sign);
+        self.update_node_usage(node, pod, adjustment);
     }
 
-    /// Adds a pod with its requests and host ports to a node, or removes it if `sign` is negative.
-    fn update_node_usage(&mut self, node: NodeId, pod: &Arc<PodInfo>, sign: i64) {
-        self.update_requested(node, pod, sign);
+    /// Adds a pod with its requests and host ports to a node, or removes it.
+    fn update_node_usage(&mut self, node: NodeId, pod: &Arc<PodInfo>, adjustment: Adjustment) {
+        self.update_requested(node, pod, adjustment);
         let pods = Arc::make_mut(self.pods.make_mut(node.index()));
-        if sign > 0 {
-            pods.push(Arc::clone(pod));
-        } else {
-            pods.retain(|other| other.key != pod.key);
+        match adjustment {
+            Adjustment::Add => pods.push(Arc::clone(pod)),
+            Adjustment::Remove => pods.retain(|other| other.key != pod.key),
         }
 
+        // Mutable access copies the ports that a fork shares, so it is taken only for a pod that has some.
         if pod.template.host_ports.is_empty() {
             return;
         }
         let ports = Arc::make_mut(self.ports.make_mut(node.index()));
-        if sign > 0 {
-            ports.extend(pod.template.host_ports.iter().cloned());
-            ports.sort_unstable();
-            return;
-        }
-        for port in &pod.template.host_ports {
-            if let Ok(found) = ports.binary_search(port) {
-                ports.remove(found);
+        match adjustment {
+            Adjustment::Add => {
+                ports.extend(pod.template.host_ports.iter().cloned());
+                ports.sort_unstable();
+            }
+            Adjustment::Remove => {
+                for port in &pod.template.host_ports {
+                    if let Ok(found) = ports.binary_search(port) {
+                        ports.remove(found);
+                    }
+                }
             }
         }
     }
 
-    fn assign_pod(&mut self, pod: Arc<PodInfo>, node_name: Arc<str>, assumed: bool) {
+    fn assign_pod(&mut self, pod: Arc<PodInfo>, node_name: Arc<str>, binding: BindingState) {
         self.withdraw_nomination(&pod.key);
         if let Some(old) = self.pods_by_key.get(&pod.key)
             && old.node_name == node_name
             && is_counted_alike(&old.pod, &pod)
         {
-            self.replace_pod(old.clone(), pod, assumed);
+            self.replace_pod(old.clone(), pod, binding);
             return;
         }
 
         self.remove_pod(&pod.key);
         let node = self.get_or_create_slot(&node_name);
-        let holds = self.acquire_tallies(&pod);
+        let tally_refs = self.acquire_tallies(&pod);
         self.mark_changed(node);
-        self.tally_pod(node, &pod, &holds, 1);
-        self.update_node_usage(node, &pod, 1);
+        self.tally_pod(node, &pod, &tally_refs, Adjustment::Add);
+        self.update_node_usage(node, &pod, Adjustment::Add);
         self.label_index.add(node, &pod);
+
         self.assigned += 1;
-        if assumed {
+        if binding == BindingState::Assumed {
             self.assumed += 1;
         }
         self.pods_by_key
-            .insert(Arc::clone(&pod.key), AssignedPod { node, node_name, pod, assumed, tally_refs: holds });
+            .insert(Arc::clone(&pod.key), AssignedPod { node, node_name, pod, binding, tally_refs });
     }
 
     /// Replaces a pod on its node, and leaves the per-domain counters and the label index as they are.
-    fn replace_pod(&mut self, old: AssignedPod, pod: Arc<PodInfo>, assumed: bool) {
+    fn replace_pod(&mut self, old: AssignedPod, pod: Arc<PodInfo>, binding: BindingState) {
         self.mark_changed(old.node);
-        self.update_node_usage(old.node, &old.pod, -1);
-        self.update_node_usage(old.node, &pod, 1);
+        self.update_node_usage(old.node, &old.pod, Adjustment::Remove);
+        self.update_node_usage(old.node, &pod, Adjustment::Add);
 
-        if old.assumed {
+        if old.binding == BindingState::Assumed {
             self.assumed -= 1;
         }
-        if assumed {
+        if binding == BindingState::Assumed {
             self.assumed += 1;
         }
-        self.pods_by_key.insert(Arc::clone(&pod.key), AssignedPod { pod, assumed, ..old });
+        self.pods_by_key.insert(Arc::clone(&pod.key), AssignedPod { pod, binding, ..old });
     }
 
+    /// Takes a reference to each per-domain counter that the pod's own terms or its default constraints need.
     fn acquire_tallies(&mut self, pod: &PodInfo) -> Arc<[TallyRef]> {
+        // The counters of default constraints count pods by their labels, so their weight is zero.
         let defaults = self.default_tallies(pod);
         let own =
             pod.terms().into_iter().flat_map(|terms| &terms.tallies).map(|(key, weight)| (key, *weight));
@@ -239,8 +259,8 @@ impl Snapshot {
     fn unassign_pod(&mut self, assigned: &AssignedPod) {
         let AssignedPod { node, node_name, pod, tally_refs, .. } = assigned;
         self.mark_changed(*node);
-        self.tally_pod(*node, pod, tally_refs, -1);
-        self.update_node_usage(*node, pod, -1);
+        self.tally_pod(*node, pod, tally_refs, Adjustment::Remove);
+        self.update_node_usage(*node, pod, Adjustment::Remove);
         self.label_index.remove(*node, pod);
         for tally in tally_refs.iter() {
             self.release_tally(tally.id);
@@ -248,12 +268,12 @@ impl Snapshot {
         self.free_if_empty(*node, node_name);
     }
 
-    fn update_requested(&mut self, node: NodeId, pod: &PodInfo, sign: i64) {
-        self.requested.make_mut(node.index()).add(&pod.requests.base, sign);
-        self.nonzero.make_mut(node.index()).add(&pod.nonzero, sign);
+    fn update_requested(&mut self, node: NodeId, pod: &PodInfo, adjustment: Adjustment) {
+        self.requested.make_mut(node.index()).adjust(&pod.requests.base, adjustment);
+        self.nonzero.make_mut(node.index()).adjust(&pod.nonzero, adjustment);
         if !pod.requests.extended.is_empty() {
             let used = Arc::make_mut(self.extended_requested.make_mut(node.index()));
-            add_extended(used, &pod.requests.extended, sign);
+            adjust_extended(used, &pod.requests.extended, adjustment);
         }
     }
 }

@@ -45,7 +45,7 @@ impl<T: Clone + PartialEq> SelectorIndex<T> {
         for (key, value) in pod.labels().into_iter().flatten() {
             // A selector requires its label either in one namespace or in any.
             for namespace in [Some(pod.namespace()), None] {
-                let label = label_hash((namespace, key, value));
+                let label = label_hash(NamespacedLabel { namespace, key, value });
                 if !self.values(label).is_empty() {
                     labels.push(label);
                 }
@@ -77,9 +77,12 @@ mod tests {
 
     #[test]
     fn selectors_with_common_first_label_are_indexed_apart() {
-        let labels = |instance: &'static str| [(None, "component", "server"), (None, "instance", instance)];
+        let label = |key: &'static str, value: &'static str| NamespacedLabel { namespace: None, key, value };
+        let labels = |instance: &'static str| [label("component", "server"), label("instance", instance)];
         let mut index = SelectorIndex::default();
-        ["a", "b", "c"].into_iter().for_each(|name| index.insert(labels(name).into_iter(), name));
+        for name in ["a", "b", "c"] {
+            index.insert(labels(name).into_iter(), name);
+        }
         let [common, own] = labels("c").map(label_hash);
         assert_eq!([index.values(common), index.values(own)], [["a"], ["c"]]);
         index.remove(labels("c").into_iter(), &"c");

@@ -11,8 +11,9 @@ use std::sync::Arc;
 
 use super::column::ChunkedCowVec;
 use super::selector_index::SelectorIndex;
-use super::{NodeId, Snapshot};
+use super::{NodeDomains, NodeId, Snapshot};
 use crate::pod::PodInfo;
+use crate::resources::Adjustment;
 use crate::terms::{PodQuery, TallyKey, TopologyCountKind};
 
 /// The pod count in each topology domain, for one pod selector and topology key (a `TallyKey`).
@@ -52,23 +53,22 @@ pub(super) struct TallyRef {
 /// Per-domain pod counts that can be looked up by node.
 #[derive(Debug, Clone)]
 pub(crate) struct TopologyPodCounts {
-    /// Each node's domain ID plus one; zero for a node without the topology key.
-    slots: ChunkedCowVec<u32>,
+    domains: NodeDomains,
     counts: ChunkedCowVec<i64>,
     total: i64,
 }
 
 impl TopologyPodCounts {
-    /// Creates per-domain pod counts from each node's domain in `slots` and each domain's count.
-    pub(crate) fn new(slots: ChunkedCowVec<u32>, counts: ChunkedCowVec<i64>) -> Self {
+    /// Creates per-domain pod counts from each node's domain and each domain's count.
+    pub(crate) fn new(domains: NodeDomains, counts: ChunkedCowVec<i64>) -> Self {
         let total = counts.iter().sum();
-        Self { slots, counts, total }
+        Self { domains, counts, total }
     }
 
     /// Returns a node's domain ID.
     #[inline]
     pub(crate) fn domain(&self, node: NodeId) -> Option<usize> {
-        (self.slots.at(node.index()) as usize).checked_sub(1)
+        self.domains.get(node)
     }
 
     /// Returns the pod count in a node's domain; `None` if the node lacks the topology key.
@@ -87,7 +87,7 @@ impl TopologyPodCounts {
 #[derive(Debug, Clone)]
 pub(crate) struct WeightedDomainSums {
     topology: usize,
-    slots: ChunkedCowVec<u32>,
+    domains: NodeDomains,
     sums: DomainSumsRepr,
 }
 
@@ -118,9 +118,8 @@ impl WeightedDomainSums {
     /// Returns the sum in a node's domain; zero if the node lacks the topology key.
     #[inline]
     pub(crate) fn at(&self, node: NodeId) -> i64 {
-        // A slot is the domain ID plus one. The zero of a node without the key wraps to an index that is out of bounds,
-        // where both lookups give zero.
-        let domain = (self.slots.at(node.index()) as usize).wrapping_sub(1);
+        // Both lookups give zero for an index that is out of bounds, so a node without the key needs no branch.
+        let domain = self.domains.get(node).unwrap_or(usize::MAX);
         match &self.sums {
             DomainSumsRepr::Scaled(counts, factor) => counts.at(domain) * factor,
             DomainSumsRepr::Added(sums) => sums.get(domain).copied().unwrap_or_default(),
@@ -144,7 +143,7 @@ impl TopologyDomainPodCounts {
 impl Snapshot {
     /// Whether a query matches an assigned or pending pod.
     pub(crate) fn query_matches(&self, query: &PodQuery, pod: &PodInfo) -> bool {
-        if query.only_staying && pod.is_terminating() {
+        if query.excludes_terminating && pod.is_terminating() {
             return false;
         }
 
@@ -162,8 +161,8 @@ impl Snapshot {
     /// Returns the per-domain pod counts for `key`, if the snapshot maintains them.
     pub(crate) fn counts(&self, key: &TallyKey) -> Option<TopologyPodCounts> {
         let tally = self.tallies.get(*self.tallies.ids.get(key)?)?;
-        let slots = self.topologies.get(tally.topology)?.slots.clone();
-        Some(TopologyPodCounts { slots, counts: tally.counts.clone(), total: tally.total })
+        let domains = self.topologies.get(tally.topology)?.by_node.clone();
+        Some(TopologyPodCounts { domains, counts: tally.counts.clone(), total: tally.total })
     }
 
     /// Returns the pod count of each topology domain for `key`, in no particular order. The snapshot must
@@ -177,18 +176,14 @@ impl Snapshot {
     }
 
     /// Whether every node has this topology key. False if no pod counter uses the key.
-    pub(crate) fn covers_all_nodes(&self, topology: &str) -> bool {
-        let existing =
-            self.topologies.iter().find(|existing| existing.ref_count > 0 && *existing.key == *topology);
-        existing.is_some_and(|topology| topology.node_count == self.node_count())
+    pub(crate) fn covers_all_nodes(&self, key: &str) -> bool {
+        self.topology(key).is_some_and(|topology| topology.node_count == self.node_count())
     }
 
-    /// Returns each node's domain ID plus one (zero without the label) for a topology key that is in use, and
-    /// an exclusive upper bound on the domain IDs.
-    pub(crate) fn domains(&self, topology: &str) -> Option<(ChunkedCowVec<u32>, usize)> {
-        let existing =
-            self.topologies.iter().find(|existing| existing.ref_count > 0 && *existing.key == *topology)?;
-        Some((existing.slots.clone(), existing.values.id_bound()))
+    /// Returns each node's domain for a topology key that is in use, and an exclusive upper bound on the domain IDs.
+    pub(crate) fn domains(&self, key: &str) -> Option<(NodeDomains, usize)> {
+        let topology = self.topology(key)?;
+        Some((topology.by_node.clone(), topology.values.id_bound()))
     }
 
     /// Sums, per topology domain, the existing pods' affinity terms that match `pod`, each multiplied by the
@@ -228,7 +223,7 @@ impl Snapshot {
             Some(existing) => existing.sums.add(&tally.counts, factor, topology.values.id_bound()),
             None => sums.push(WeightedDomainSums {
                 topology: tally.topology,
-                slots: topology.slots.clone(),
+                domains: topology.by_node.clone(),
                 sums: DomainSumsRepr::Scaled(tally.counts.clone(), factor),
             }),
         }
@@ -323,8 +318,14 @@ impl Snapshot {
     }
 
     /// Adds a pod to the per-domain counters whose selectors match it, and adds the weights of its own terms
-    /// to the counters in `own`. A negative `sign` subtracts instead.
-    pub(super) fn tally_pod(&mut self, node: NodeId, pod: &PodInfo, own: &[TallyRef], sign: i64) {
+    /// to the counters in `own`. [`Adjustment::Remove`] undoes that.
+    pub(super) fn tally_pod(
+        &mut self,
+        node: NodeId,
+        pod: &PodInfo,
+        own: &[TallyRef],
+        adjustment: Adjustment,
+    ) {
         let matching: Vec<u32> = self
             .tallies
             .candidates(pod)
@@ -334,10 +335,10 @@ impl Snapshot {
             .map(|(id, _)| id)
             .collect();
         for id in matching {
-            self.add_to_tally(id, node, sign);
+            self.add_to_tally(id, node, adjustment.signed(1));
         }
         for tally in own.iter().filter(|tally| tally.weight != 0) {
-            self.add_to_tally(tally.id, node, tally.weight * sign);
+            self.add_to_tally(tally.id, node, adjustment.signed(tally.weight));
         }
     }
 
@@ -361,11 +362,11 @@ impl Snapshot {
         let pods: Vec<_> = pods.filter_map(|pod| self.pods_by_key.get(&pod.key)).cloned().collect();
 
         for assigned in &pods {
-            self.tally_pod(assigned.node, &assigned.pod, &assigned.tally_refs, -1);
+            self.tally_pod(assigned.node, &assigned.pod, &assigned.tally_refs, Adjustment::Remove);
         }
         change(self);
         for assigned in &pods {
-            self.tally_pod(assigned.node, &assigned.pod, &assigned.tally_refs, 1);
+            self.tally_pod(assigned.node, &assigned.pod, &assigned.tally_refs, Adjustment::Add);
         }
     }
 

@@ -57,7 +57,8 @@ fn visible_state(
             (info, view.requested(), view.nonzero_requested(), used, view.ports().to_vec(), pods, labels),
         )
     });
-    let images = snapshot.images.iter().map(|(image, facts)| (Arc::clone(image), *facts)).collect();
+    let images =
+        snapshot.images.iter().map(|(image, facts)| (Arc::clone(image), (facts.size, facts.nodes))).collect();
     (nodes.collect(), images, tally_states(snapshot))
 }
 

@@ -5,8 +5,14 @@ use std::sync::Arc;
 
 use super::LabelQuery;
 
-/// A pod label as `(namespace, key, value)`; a namespace of `None` means any.
-pub(crate) type NamespacedLabel<'a> = (Option<&'a str>, &'a str, &'a str);
+/// A pod label, in one namespace or in any.
+#[derive(Debug, Clone, Copy, Hash)]
+pub(crate) struct NamespacedLabel<'a> {
+    /// The pod's namespace; `None` means any.
+    pub namespace: Option<&'a str>,
+    pub key: &'a str,
+    pub value: &'a str,
+}
 
 /// Selects pods by label selector within a set of namespaces.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -28,12 +34,16 @@ impl NamespacedPodSelector {
         labels: Option<&BTreeMap<String, String>>,
         namespace_labels: impl FnOnce() -> Option<&'a BTreeMap<String, String>>,
     ) -> bool {
-        self.labels.as_ref().is_some_and(|query| query.matches(labels))
-            && (self.namespaces.iter().any(|name| **name == *namespace)
-                || self
-                    .namespace_query
-                    .as_ref()
-                    .is_some_and(|query| query.is_empty() || query.matches(namespace_labels())))
+        if !self.labels.as_ref().is_some_and(|query| query.matches(labels)) {
+            return false;
+        }
+        if self.namespaces.iter().any(|name| **name == *namespace) {
+            return true;
+        }
+
+        // An empty selector matches every namespace, so the labels need not be looked up.
+        let Some(query) = &self.namespace_query else { return false };
+        query.is_empty() || query.matches(namespace_labels())
     }
 }
 
@@ -43,7 +53,7 @@ pub(crate) struct PodQuery {
     /// The terms; a pod has to match all of them.
     pub terms: Vec<NamespacedPodSelector>,
     /// Whether terminating pods are excluded.
-    pub only_staying: bool,
+    pub excludes_terminating: bool,
 }
 
 impl PodQuery {
@@ -58,7 +68,7 @@ impl PodQuery {
             term.labels
                 .iter()
                 .flat_map(LabelQuery::required_labels)
-                .map(move |(key, value)| (namespace, key, value))
+                .map(move |(key, value)| NamespacedLabel { namespace, key, value })
         })
     }
 

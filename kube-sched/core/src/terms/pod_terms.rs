@@ -168,7 +168,7 @@ impl SpreadConstraint {
 pub(crate) fn spread_query(namespace: &str, query: Option<LabelQuery>) -> Arc<PodQuery> {
     let labels = query.filter(|query| !query.is_empty());
     let term = NamespacedPodSelector { namespaces: vec![namespace.into()], namespace_query: None, labels };
-    Arc::new(PodQuery { terms: vec![term], only_staying: true })
+    Arc::new(PodQuery { terms: vec![term], excludes_terminating: true })
 }
 
 /// A pod's affinity and anti-affinity terms and topology spread constraints.
@@ -294,7 +294,7 @@ fn parse_affinity(pod: &Pod, affinity: &Affinity) -> PodTerms {
             terms.affinity.iter().flat_map(|term| term.query.terms.iter().cloned()).collect();
         selectors.sort_unstable();
         selectors.dedup();
-        terms.affinity_query = Some(Arc::new(PodQuery { terms: selectors, only_staying: false }));
+        terms.affinity_query = Some(Arc::new(PodQuery { terms: selectors, excludes_terminating: false }));
     }
     terms
 }
@@ -329,7 +329,7 @@ fn parse(pod: &Pod, term: &PodAffinityTerm) -> AffinityTerm {
     let namespace_query = LabelQuery::parse(term.namespace_selector.as_ref());
     let pod_term = NamespacedPodSelector { namespaces, namespace_query, labels: query };
     AffinityTerm {
-        query: Arc::new(PodQuery { terms: vec![pod_term], only_staying: false }),
+        query: Arc::new(PodQuery { terms: vec![pod_term], excludes_terminating: false }),
         topology: term.topology_key.as_str().into(),
     }
 }

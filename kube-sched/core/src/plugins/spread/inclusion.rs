@@ -4,7 +4,7 @@ use super::SpreadConstraints;
 use crate::framework::Cycle;
 use crate::plugins::node_affinity::RequiredNodeAffinity;
 use crate::plugins::taints::find_untolerated_taint;
-use crate::snapshot::{ChunkedCowVec, NodeId, NodeView, Snapshot, TopologyPodCounts};
+use crate::snapshot::{ChunkedCowVec, NodeDomains, NodeId, NodeView, Snapshot, TopologyPodCounts};
 use crate::terms::{NodeInclusionPolicy, SpreadConstraint};
 
 /// Decides, by `nodeAffinityPolicy` and `nodeTaintsPolicy`, whether a node counts towards a constraint.
@@ -24,8 +24,8 @@ pub(super) struct DomainPodCounts {
     pub(super) domains: usize,
 }
 
-/// The topology keys that a node must have to count for a pod's constraints, as each node's slot for each key.
-pub(super) struct TopologyKeys(Vec<ChunkedCowVec<u32>>);
+/// The topology keys that a node must have to count for a pod's constraints, as each node's domain for each key.
+pub(super) struct TopologyKeys(Vec<NodeDomains>);
 
 impl TopologyKeys {
     pub(super) fn new(snapshot: &Snapshot, constraints: &SpreadConstraints<'_>) -> Self {
@@ -33,11 +33,11 @@ impl TopologyKeys {
             return Self(Vec::new());
         }
         let domains = constraints.list.iter().filter_map(|constraint| snapshot.domains(&constraint.topology));
-        Self(domains.map(|(slots, _)| slots).collect())
+        Self(domains.map(|(node_domains, _)| node_domains).collect())
     }
 
     pub(super) fn are_on(&self, node: NodeId) -> bool {
-        self.0.iter().all(|slots| slots.at(node.index()) > 0)
+        self.0.iter().all(|domains| domains.get(node).is_some())
     }
 }
 
@@ -119,13 +119,13 @@ impl<'a> NodeInclusionPolicies<'a> {
             });
         }
 
-        // A domain stays `None` unless it has an eligible node. A node's slot is its domain plus one, or 0 for none.
+        // A domain stays `None` unless it has an eligible node.
         let keys = TopologyKeys::new(snapshot, constraints);
-        let (slots, bound) = snapshot.domains(&constraint.topology)?;
+        let (node_domains, bound) = snapshot.domains(&constraint.topology)?;
         let by_node = snapshot.counts(&constraint.by_node())?;
         let mut by_domain: Vec<Option<i64>> = vec![None; bound];
         for node in nodes.filter(|node| keys.are_on(node.id()) && self.includes(constraint, *node)) {
-            let domain = (slots.at(node.id().index()) as usize).checked_sub(1);
+            let domain = node_domains.get(node.id());
             if let Some(count) = domain.and_then(|domain| by_domain.get_mut(domain)) {
                 *count = Some(count.unwrap_or_default() + by_node.at(node.id()).unwrap_or_default());
             }
@@ -137,6 +137,6 @@ impl<'a> NodeInclusionPolicies<'a> {
         for count in by_domain {
             counts.push(count.unwrap_or_default());
         }
-        Some(DomainPodCounts { counts: TopologyPodCounts::new(slots, counts), min_count, domains })
+        Some(DomainPodCounts { counts: TopologyPodCounts::new(node_domains, counts), min_count, domains })
     }
 }

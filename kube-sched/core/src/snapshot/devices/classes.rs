@@ -11,6 +11,8 @@ use crate::snapshot::{Snapshot, next_stamp};
 
 /// The prefix of the extended resource name that every DeviceClass has.
 const IMPLICIT_PREFIX: &str = "deviceclass.resource.kubernetes.io/";
+/// The minor version of Kubernetes from which DeviceClasses have those implicit names.
+const IMPLICIT_NAMES_SINCE: u32 = 36;
 /// The annotation of a ResourceClaim that the scheduler created for a pod's extended resources.
 pub(crate) const EXTENDED_CLAIM_ANNOTATION: &str = "resource.kubernetes.io/extended-resource-claim";
 
@@ -43,7 +45,7 @@ impl Snapshot {
     pub(crate) fn class_of_extended_resource(&self, resource: &str) -> Option<&str> {
         let classes = &self.devices.classes.by_name;
         if let Some(name) = resource.strip_prefix(IMPLICIT_PREFIX) {
-            if !self.is_at_least(36) {
+            if !self.is_at_least(IMPLICIT_NAMES_SINCE) {
                 return None;
             }
             return classes.get_key_value(name).map(|(name, _)| name.as_str());
