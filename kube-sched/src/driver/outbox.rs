@@ -241,14 +241,21 @@ struct QueuedWrite {
     due: Due,
 }
 
+/// A write whose request has been sent.
+#[derive(Debug)]
+enum InFlightWrite {
+    Active(QueuedWrite),
+    /// The write has become obsolete, so its outcome is ignored.
+    Cancelled,
+}
+
 #[derive(Debug, Default)]
 struct OutboxState {
     queued: HashMap<Arc<str>, QueuedWrite>,
     /// The keys of `queued`, ordered by due time.
     due: BTreeMap<Due, Arc<str>>,
-    /// The writes in flight; `None` for a write that was cancelled since. Each pod has at most one request in
-    /// flight, so a stale state never overwrites a newer one.
-    in_flight: HashMap<Arc<str>, Option<QueuedWrite>>,
+    /// Each pod has at most one request in flight, so a stale state never overwrites a newer one.
+    in_flight: HashMap<Arc<str>, InFlightWrite>,
     /// The victims whose eviction failed permanently. The scheduling loop drains this list on every iteration.
     failed_evictions: Vec<Arc<str>>,
     /// The number of `PodScheduled` condition updates in `queued`.
@@ -305,9 +312,9 @@ impl OutboxState {
 
         // A request cannot be recalled. Its key stays until it finishes, but it is not retried.
         if let Some(in_flight) = self.in_flight.get_mut(key)
-            && in_flight.as_ref().is_some_and(|entry| is_obsolete(&entry.write))
+            && matches!(&*in_flight, InFlightWrite::Active(entry) if is_obsolete(&entry.write))
         {
-            *in_flight = None;
+            *in_flight = InFlightWrite::Cancelled;
         }
     }
 
@@ -324,12 +331,13 @@ impl OutboxState {
         let key = Arc::clone(key);
         let Some(entry) = self.dequeue(&key) else { return OutboxPollResult::Wait };
         let write = entry.write.clone();
-        self.in_flight.insert(key, Some(entry));
+        self.in_flight.insert(key, InFlightWrite::Active(entry));
         OutboxPollResult::Write(write)
     }
 
     fn finished(&mut self, key: &str, outcome: WriteOutcome, now: Instant) {
-        let Some(QueuedWrite { write, failures, .. }) = self.in_flight.remove(key).flatten() else { return };
+        let Some(InFlightWrite::Active(entry)) = self.in_flight.remove(key) else { return };
+        let QueuedWrite { write, failures, .. } = entry;
 
         match outcome {
             WriteOutcome::Done => {}

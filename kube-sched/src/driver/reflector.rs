@@ -111,8 +111,17 @@ impl Reflector {
 
         match self.client.list_api_group_resources(group_version).await {
             Ok(list) => Ok(list.resources.iter().any(|resource| resource.name == plural)),
-            Err(kube::Error::SerdeError(_)) => Ok(false),
-            Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => Ok(false),
+            // These answers would only be repeated, and scheduling would never begin.
+            Err(kube::Error::SerdeError(error)) => {
+                tracing::debug!(%error, group_version, "discovery is malformed, so the kind counts as not served");
+                Ok(false)
+            }
+            Err(kube::Error::Api(status))
+                if status.code == http::StatusCode::FORBIDDEN
+                    || status.code == http::StatusCode::NOT_FOUND =>
+            {
+                Ok(false)
+            }
             Err(error) => Err(error),
         }
     }

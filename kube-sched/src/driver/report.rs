@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use futures::{StreamExt, future, stream};
+use http::StatusCode;
 use k8s_openapi::api::core::v1::{ObjectReference, PodCondition};
 use k8s_openapi::api::resource::v1::ResourceClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -192,7 +193,7 @@ impl Reporter {
                 outage::record_failure(&mut self.outage.lock(), "update the status of pending pods", &error);
                 WriteOutcome::TransientError
             }
-            Err(kube::Error::Api(status)) if status.code == 404 => {
+            Err(kube::Error::Api(status)) if status.code == StatusCode::NOT_FOUND => {
                 tracing::debug!(pod = %key, "object deleted before its status update");
                 WriteOutcome::PermanentError
             }
@@ -249,7 +250,7 @@ impl Reporter {
     /// Evicts a preemption victim. One that is already gone counts as evicted.
     async fn evict(&self, victim: &PodInfo, preemptor: &PodInfo) -> Result<(), kube::Error> {
         match self.mark_and_delete(victim, preemptor).await {
-            Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
+            Err(kube::Error::Api(status)) if status.code == StatusCode::NOT_FOUND => Ok(()),
             result => result,
         }
     }
@@ -288,7 +289,7 @@ impl Reporter {
         match claims.merge_patch_status(name, patch).await {
             Ok(_) => {}
             // The claim has changed since the decision, so a retry of this patch could never succeed.
-            Err(kube::Error::Api(status)) if status.code == 409 => return Ok(()),
+            Err(kube::Error::Api(status)) if status.code == StatusCode::CONFLICT => return Ok(()),
             Err(error) => return Err(error),
         }
 
@@ -316,8 +317,9 @@ fn unscheduled_condition(pod: &PodInfo) -> Option<&PodCondition> {
 /// changed instead, a watch event soon cancels the write.
 fn is_retryable(error: &kube::Error) -> bool {
     let kube::Error::Api(status) = error else { return true };
-    let is_client_error = (400..500).contains(&status.code);
-    !is_client_error || matches!(status.code, 408 | 409 | 429)
+    let Ok(code) = StatusCode::from_u16(status.code) else { return true };
+    !code.is_client_error()
+        || matches!(code, StatusCode::REQUEST_TIMEOUT | StatusCode::CONFLICT | StatusCode::TOO_MANY_REQUESTS)
 }
 
 /// Creates an Event about a pod, with the pod's scheduler as the reporting component.

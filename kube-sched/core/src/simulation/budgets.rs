@@ -56,6 +56,7 @@ impl Budget {
 impl Simulation {
     /// Adds a budget, after all pods. Its status is computed unless the stored one is about these pods and this spec.
     pub(super) fn load_budget(&mut self, object: &PodDisruptionBudget) -> Result<(), Error> {
+        // The rules are shared with the Eviction API, which reads budgets as JSON. A decoded object always serializes.
         let whole = serde_json::to_value(object).unwrap_or_default();
         let spec = object.spec.clone().unwrap_or_default();
         let namespace = object.metadata.namespace.clone().unwrap_or_default();
@@ -69,6 +70,8 @@ impl Simulation {
 
         let covered = self.all_pods().filter(|pod| pod.namespace() == namespace && budget.covers(pod));
         let pods: Vec<_> = covered.collect();
+
+        // A pod without a resourceVersion comes from a manifest, so no stored status has counted it.
         let added = pods.iter().filter(|pod| pod.version.is_none()).count();
         let is_current = is_stored(&object.metadata) && is_observed(object);
         if !is_current || added > 0 {
@@ -157,7 +160,11 @@ impl Simulation {
         if pod.node_name.is_none() || pod.is_terminating() {
             return None;
         }
-        self.unhealthy.get(&pod.key).copied().unwrap_or(Some(Health::Ready))
+        match self.unhealthy.get(&pod.key) {
+            Some(loaded) => *loaded,
+            // The pod was ready when it was loaded, or the simulation has placed it.
+            None => Some(Health::Ready),
+        }
     }
 
     /// Returns the budgets that keep the Eviction API from evicting a pod now.

@@ -19,6 +19,29 @@ struct RawList<'a> {
     items: Vec<&'a RawValue>,
 }
 
+/// The part of a YAML dump that a line belongs to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Section {
+    /// Any top-level field other than `items`.
+    Document,
+    /// The key `items`, up to its first item.
+    ItemsKey,
+    Item,
+}
+
+impl Section {
+    /// Returns the section that a line with text in its first column begins.
+    fn next(self, line: &str) -> Self {
+        if self != Self::Document && line.starts_with("- ") {
+            Self::Item
+        } else if line.trim_end() == "items:" {
+            Self::ItemsKey
+        } else {
+            Self::Document
+        }
+    }
+}
+
 impl Objects {
     /// Adds the objects of a file: any number of YAML or JSON documents, each an object or a list, in UTF-8 or in
     /// UTF-16 with a byte order mark.
@@ -69,29 +92,32 @@ impl Objects {
     pub(super) fn read_yaml_in_parts(&mut self, text: &str) -> Result<(), Error> {
         let mut document = String::new();
         let mut item = String::new();
-        let mut in_items = false;
+        let mut section = Section::Document;
 
         // The added separator ends the last document.
         for line in text.split_inclusive('\n').chain(["---"]) {
-            let is_item_start = in_items && line.starts_with("- ");
             // Anything but a comment in the first column ends the item.
             if !line.starts_with([' ', '#', '\r', '\n']) {
-                self.read_yaml_part(&mut item)?;
-                in_items = is_item_start || line.trim_end() == "items:";
+                self.read_yaml_part(&item)?;
+                item.clear();
+                section = section.next(line);
             }
             if line.starts_with("---") {
-                self.read_yaml_part(&mut document)?;
+                self.read_yaml_part(&document)?;
+                document.clear();
             }
 
-            let part = if is_item_start || !item.is_empty() { &mut item } else { &mut document };
-            part.push_str(line);
+            match section {
+                Section::Item => item.push_str(line),
+                Section::Document | Section::ItemsKey => document.push_str(line),
+            }
         }
         Ok(())
     }
 
-    fn read_yaml_part(&mut self, part: &mut String) -> Result<(), Error> {
-        let text = std::mem::take(part);
-        for document in yaml::documents_within::<Value>(&text, &mut self.aliases).map_err(malformed)? {
+    /// Reads a document without its items, or one item. That keeps its dash, and so parses as a sequence.
+    fn read_yaml_part(&mut self, text: &str) -> Result<(), Error> {
+        for document in yaml::documents_within::<Value>(text, &mut self.aliases).map_err(malformed)? {
             match document {
                 Value::Array(items) => self.insert_all(items)?,
                 object => self.insert(object)?,

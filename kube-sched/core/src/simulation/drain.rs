@@ -101,9 +101,10 @@ impl Simulation {
     /// [`Error::UnknownNode`] if a node does not exist; nothing is changed then.
     pub fn drain(&mut self, nodes: &[&str]) -> Result<Drain, Error> {
         let pods = nodes.iter().filter_map(|name| self.snapshot().node(name)).flat_map(|node| node.pods());
-        let static_pods = keys_where(pods.clone(), is_static);
+        let static_pods = sorted_keys(pods.clone().filter(|pod| is_static(pod)));
         let orphans: Vec<_> = pods.filter(|pod| self.is_orphaned(pod)).cloned().collect();
 
+        // All nodes are looked up before the first is cordoned, so that an unknown one changes nothing.
         let nodes = nodes.iter().map(|name| self.node_info(name)).collect::<Result<Vec<_>, _>>()?;
         let mut evicted = Vec::new();
         for node in nodes {
@@ -129,18 +130,27 @@ impl Simulation {
         let mut drain = Drain { placements, blocking_budgets, static_pods, ..self.losses(&moves) };
 
         // As in kubectl, terminating pods count too, and the victims of preemption do not.
-        let affected = evicted.iter().chain(&orphans);
+        self.check_drain_options(&mut drain, evicted.iter().chain(&orphans));
+        Ok(drain)
+    }
+
+    /// Records for which of the `affected` pods `kubectl drain` needs a flag, and whose loss `--force` allows.
+    fn check_drain_options<'a>(
+        &self,
+        drain: &mut Drain,
+        affected: impl Iterator<Item = &'a Arc<PodInfo>> + Clone,
+    ) {
         let without_controller =
-            keys_where(affected.clone(), |pod| required_options(pod).force || self.is_orphaned(pod));
+            sorted_keys(affected.clone().filter(|pod| required_options(pod).force || self.is_orphaned(pod)));
         if self.drain_options.force {
             drain.forced = without_controller;
         } else {
             drain.needs_force = without_controller;
         }
+
         if !self.drain_options.delete_emptydir_data {
-            drain.needs_delete_emptydir_data = keys_where(affected, has_empty_dir);
+            drain.needs_delete_emptydir_data = sorted_keys(affected.filter(|pod| has_empty_dir(pod)));
         }
-        Ok(drain)
     }
 
     /// Warns of the replacements that may not behave as assumed, given the evicted pods that were `unready`.
@@ -187,11 +197,13 @@ impl Simulation {
             }
         }
 
+        let leaving_host_paths =
+            deleted.clone().filter(|pod| self.has_host_path(pod) && self.has_left_node(pod));
         Drain {
-            lost: keys_where(lost, |_| true),
+            lost: sorted_keys(lost),
             lost_reasons,
-            host_paths: keys_where(deleted.clone(), |pod| self.has_host_path(pod) && self.has_left_node(pod)),
-            empty_dirs: keys_where(deleted, has_empty_dir),
+            host_paths: sorted_keys(leaving_host_paths),
+            empty_dirs: sorted_keys(deleted.filter(|pod| has_empty_dir(pod))),
             ..Drain::default()
         }
     }
@@ -199,6 +211,8 @@ impl Simulation {
     /// Tries the pods that were pending before again, if the drain can have made room for them. Trying all of them in
     /// each drain would dominate a consolidation.
     fn retry_pending(&mut self, evicted: &[Arc<PodInfo>], moves: &mut Moves) {
+        // The drained nodes take no pods. So a pod can only gain from a deletion beyond the evictions, or from a change
+        // in the pods that its affinity terms and spread constraints count.
         let has_freed_other_nodes = moves.deleted.len() > evicted.len();
         let has_woken = self.wake_pending(moves, |pod| {
             has_freed_other_nodes
@@ -229,6 +243,8 @@ impl Simulation {
 
     /// Cordons a node, and returns the pods to evict.
     fn cordon(&mut self, node: Arc<NodeInfo>) -> Vec<Arc<PodInfo>> {
+        // A pod limit of zero also keeps out the pods that tolerate the cordon. `add_node_like` needs the real limit,
+        // which a second drain must not overwrite.
         if node.allocatable.base.pods > 0 {
             self.pod_limits.insert(Arc::clone(&node.name), node.allocatable.base.pods);
         }
@@ -279,10 +295,7 @@ fn cordon_taint() -> Taint {
     }
 }
 
-fn keys_where<'a>(
-    pods: impl IntoIterator<Item = &'a Arc<PodInfo>>,
-    test: impl Fn(&PodInfo) -> bool,
-) -> Vec<Arc<str>> {
-    let keys: BTreeSet<_> = pods.into_iter().filter(|pod| test(pod)).map(|pod| &pod.key).collect();
+fn sorted_keys<'a>(pods: impl IntoIterator<Item = &'a Arc<PodInfo>>) -> Vec<Arc<str>> {
+    let keys: BTreeSet<_> = pods.into_iter().map(|pod| &pod.key).collect();
     keys.into_iter().cloned().collect()
 }

@@ -1,5 +1,6 @@
 //! Reads objects from a live cluster.
 
+use http::StatusCode;
 use kube::Client;
 use kube::api::ListParams;
 use kube::core::Request;
@@ -25,14 +26,16 @@ impl Objects {
 
         for kind in KINDS {
             let Err(error) = objects.list_kind(client, kind).await else { continue };
-            if matches!(kind.name, "Node" | "Pod") {
+
+            let is_required = matches!(kind.name, "Node" | "Pod");
+            if is_required {
                 return Err(error);
             }
             match status_code(&error) {
                 // The cluster does not serve this kind.
-                Some(404) => {}
-                Some(403) => {
-                    objects.warnings.add("resources that may not be listed are missing", kind.plural)
+                Some(StatusCode::NOT_FOUND) => {}
+                Some(StatusCode::FORBIDDEN) => {
+                    objects.warnings.add("resources that may not be listed are missing", kind.plural);
                 }
                 _ => return Err(error),
             }
@@ -63,8 +66,9 @@ fn api_error(error: kube::Error) -> Error {
     Error::Api(Box::new(error))
 }
 
-fn status_code(error: &Error) -> Option<u16> {
+/// Returns the HTTP status, if the error is a response of the API server.
+fn status_code(error: &Error) -> Option<StatusCode> {
     let Error::Api(error) = error else { return None };
     let kube::Error::Api(status) = &**error else { return None };
-    Some(status.code)
+    StatusCode::from_u16(status.code).ok()
 }

@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube_api_values::json::items;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::objects::Object;
-use super::state::Catalog;
+use super::state::{Catalog, LoadedDaemonSet};
 use super::workloads::controller;
 use super::{Objects, Simulation, WorkloadTemplate};
 use crate::plugins::volumes::pvc_references;
@@ -90,6 +91,8 @@ impl Simulation {
 }
 
 /// The state while objects are loaded. Its methods are the loaders that [`KINDS`](super::kinds::KINDS) names.
+///
+/// A loader that needs only one field of an object decodes only that field, and so ignores mistakes in the others.
 #[derive(Default)]
 pub(super) struct Loader {
     simulation: Simulation,
@@ -157,7 +160,8 @@ impl Loader {
 
     pub(super) fn service(&mut self, object: &Object) -> Result<(), Error> {
         let whole: Value = object.decode()?;
-        let selector = object.decode_part(&json!({"matchLabels": whole["spec"]["selector"]}))?;
+        let match_labels = object.decode_part(&whole["spec"]["selector"])?;
+        let selector = LabelSelector { match_labels, match_expressions: None };
         let snapshot = self.simulation.snapshot_mut();
         snapshot.upsert_selecting(SelectingKind::Service, &object.namespace, &object.name, Some(&selector));
         Ok(())
@@ -229,7 +233,7 @@ impl Loader {
             }
         };
         if workload.is_daemon_set() {
-            self.catalog().daemons.push((workload.clone(), prototype));
+            self.catalog().daemon_sets.push(LoadedDaemonSet { workload: workload.clone(), prototype });
         }
         if expands {
             self.workloads.push(workload);
@@ -252,10 +256,12 @@ impl Loader {
 
         self.check_owner_and_node(&pod);
         self.check_claims(&pod);
-        match pod.node_name {
-            Some(_) => self.simulation.snapshot_mut().upsert_pod(pod),
-            None if pod.is_terminating() => {}
-            None => self.simulation.add_pending([pod]),
+
+        // A terminating pod keeps its resources on a node, but is never scheduled.
+        if pod.node_name.is_some() {
+            self.simulation.snapshot_mut().upsert_pod(pod);
+        } else if !pod.is_terminating() {
+            self.simulation.add_pending([pod]);
         }
         Ok(())
     }
@@ -302,7 +308,7 @@ impl Loader {
 
         if let Some(owner) = controller(pod).filter(|owner| owner.kind == "DaemonSet") {
             let key = format!("{}/{}", pod.namespace(), owner.name);
-            if !self.simulation.catalog.daemons.iter().any(|(_, daemon)| *daemon.key == key) {
+            if !self.simulation.catalog.daemon_sets.iter().any(|set| *set.prototype.key == key) {
                 self.warn("DaemonSets that are missing from the input get no pods on new nodes", &key);
             }
         }

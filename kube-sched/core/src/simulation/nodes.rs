@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use super::state::LoadedDaemonSet;
 use super::workloads::{controller, is_tied_to_node, renamed};
 use super::{Placement, Simulation};
 use crate::framework::Profile;
@@ -98,9 +99,13 @@ impl Simulation {
         let catalog = Arc::clone(&self.catalog);
         let mut pods = Vec::new();
 
-        for (workload, daemon) in &catalog.daemons {
-            let draft = self.snapshot().node(node).and_then(|node| self.missing_daemon_pod(daemon, node));
-            let Some(draft) = draft.filter(|pod| !pending.contains(&pod.key)) else { continue };
+        for LoadedDaemonSet { workload, prototype } in &catalog.daemon_sets {
+            let Some(view) = self.snapshot().node(node) else { continue };
+            let Some(draft) = self.missing_daemon_pod(prototype, view) else { continue };
+            if pending.contains(&draft.key) {
+                continue;
+            }
+
             match self.create_replica(workload, draft, 0) {
                 Ok(pod) => pods.push(Arc::new(pod)),
                 Err(rejected) => Arc::make_mut(&mut self.rejected).push(*rejected),
@@ -127,7 +132,9 @@ impl Simulation {
             percentage_of_nodes_to_score: None,
         };
         let eligibility = empty.with(Arc::new(NodeAffinity::default()), 0).with(Arc::new(TaintToleration), 0);
-        check_node(self.snapshot(), daemon, &eligibility, node.id()).ok()?;
+        if check_node(self.snapshot(), daemon, &eligibility, node.id()).is_err() {
+            return None;
+        }
 
         let pod = renamed(daemon, format!("{}-{}", daemon.key, node.name()));
         Some(pod.bound_to(&node.info()?.name))

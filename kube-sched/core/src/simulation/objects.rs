@@ -22,7 +22,8 @@ const DEFAULT_NAMESPACE: &str = "default";
 /// or claim, since it lacks the state that the cluster has assigned.
 #[derive(Clone, Default)]
 pub struct Objects {
-    /// The objects, by the position of their kind in [`KINDS`] and by `namespace/name`.
+    /// The objects, by the position of their kind in [`KINDS`] and by `namespace/name`. That is the order in which
+    /// they have to be loaded.
     pub(super) all: BTreeMap<(usize, String), Object>,
     pub(super) minor_version: Option<u32>,
     pub(super) default_namespace: Option<String>,
@@ -67,17 +68,26 @@ impl Objects {
 
     /// Returns the objects of a kind in a namespace, or in all if `namespace` is empty.
     pub fn of_kind<'a>(&'a self, kind: &str, namespace: &str) -> impl Iterator<Item = Value> + use<'a> {
-        let position = position_of(kind);
         let prefix = if namespace.is_empty() { String::new() } else { format!("{namespace}/") };
+        self.with_key_prefix(kind, prefix).filter_map(Object::to_value)
+    }
+
+    /// Returns the objects of a kind whose `namespace/name` starts with `prefix`, which are adjacent in the map.
+    fn with_key_prefix<'a>(
+        &'a self,
+        kind: &str,
+        prefix: String,
+    ) -> impl Iterator<Item = &'a Object> + use<'a> {
+        let position = position_of(kind);
         let rest = self.all.range((position, prefix.clone())..);
         let matching = rest.take_while(move |((kind, key), _)| *kind == position && key.starts_with(&prefix));
-        matching.filter_map(|(_, object)| object.decode().ok())
+        matching.map(|(_, object)| object)
     }
 
     /// Returns an object. The namespace of a cluster-scoped one is empty.
     #[must_use]
     pub fn get(&self, kind: &str, namespace: &str, name: &str) -> Option<Value> {
-        self.all.get(&index_key(kind, namespace, name))?.decode().ok()
+        self.all.get(&index_key(kind, namespace, name))?.to_value()
     }
 
     /// Whether there is such an object. The namespace of a cluster-scoped one is empty.
@@ -89,9 +99,7 @@ impl Objects {
     /// Whether an object of a kind has a `resourceVersion`.
     #[must_use]
     pub fn has_stored(&self, kind: &str) -> bool {
-        let position = position_of(kind);
-        let mut of_kind = self.all.range((position, String::new())..(position + 1, String::new()));
-        of_kind.any(|(_, object)| object.is_stored)
+        self.with_key_prefix(kind, String::new()).any(|object| object.is_stored)
     }
 
     /// Adds an object, or the items of a list. Kinds that do not matter to scheduling are skipped.
@@ -208,6 +216,11 @@ impl Object {
 
     pub(super) fn decode<T: DeserializeOwned>(&self) -> Result<T, Error> {
         self.decode_text(&self.json)
+    }
+
+    /// The text was written from a `Value`, so this fails only for nesting beyond the parser's limit.
+    fn to_value(&self) -> Option<Value> {
+        self.decode().ok()
     }
 
     /// Decodes through text, so that no second deserializer is compiled for `T`.

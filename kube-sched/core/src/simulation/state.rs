@@ -47,7 +47,8 @@ pub struct Simulation {
     pub(super) reservations: CowMap<Arc<str>, Vec<Arc<str>>>,
     /// The allocatable pods of nodes before a drain set them to zero, by node name.
     pub(super) pod_limits: CowMap<Arc<str>, i64>,
-    /// The loaded pods that have a node but are not ready, by key.
+    /// The loaded pods that have a node but are not ready, by key. One that is still `Pending` has no health, since
+    /// budgets do not apply to it.
     pub(super) unhealthy: CowMap<Arc<str>, Option<Health>>,
     /// How many more healthy pods each budget has than when it was loaded, by its key.
     pub(super) healthy_changes: CowMap<Arc<str>, i64>,
@@ -71,14 +72,21 @@ pub(super) struct Catalog {
     pub(super) admission: PodAdmission,
     /// The claim that each ResourceClaimTemplate creates, by `namespace/name`.
     pub(super) claim_templates: BTreeMap<String, ResourceClaim>,
-    /// Each DaemonSet, and a pod of it that has its name.
-    pub(super) daemons: Vec<(WorkloadTemplate, PodInfo)>,
+    pub(super) daemon_sets: Vec<LoadedDaemonSet>,
     /// The pods whose DaemonSet is gone, by `namespace/name`.
     pub(super) orphaned_daemon_pods: BTreeSet<Arc<str>>,
     /// The PodDisruptionBudgets, by namespace.
     pub(super) budgets: BTreeMap<String, Vec<Arc<Budget>>>,
     /// The name of a claimed PV that only one host can reach, by that host's name.
     pub(super) local_volumes: BTreeMap<String, String>,
+}
+
+/// A DaemonSet whose pods are created on new nodes.
+#[derive(Debug, Clone)]
+pub(super) struct LoadedDaemonSet {
+    pub(super) workload: WorkloadTemplate,
+    /// An admitted pod of the DaemonSet, which has its name.
+    pub(super) prototype: PodInfo,
 }
 
 impl Default for Simulation {

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::{
     PersistentVolumeClaim, PersistentVolumeClaimVolumeSource, Pod, PodSpec, Toleration, Volume,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, OwnerReference};
-use serde_json::{Value, json};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, OwnerReference};
+use serde_json::Value;
 
 use super::objects::{Object, key_of};
 use super::{Placement, Simulation};
@@ -54,29 +54,45 @@ impl WorkloadTemplate {
             "CronJob" => "Job",
             other => other,
         };
-        let owner = json!({"kind": owner_kind, "name": object.name, "controller": true});
-        let mut pod: Pod = object.decode_part(&json!({
-            "metadata": {"namespace": object.namespace, "name": object.name, "labels": labels, "ownerReferences": [owner]},
-            "spec": template["spec"],
-        }))?;
-        match kind {
-            "DaemonSet" => add_daemon_tolerations(pod.spec.get_or_insert_default()),
-            "Pod" if object.is_stored => pod.spec.get_or_insert_default().node_name = None,
-            _ => {}
+        let owner = OwnerReference {
+            kind: owner_kind.to_owned(),
+            name: object.name.clone(),
+            controller: Some(true),
+            ..OwnerReference::default()
+        };
+        let metadata = ObjectMeta {
+            namespace: Some(object.namespace.clone()),
+            name: Some(object.name.clone()),
+            labels: object.decode_part(labels)?,
+            owner_references: Some(vec![owner]),
+            ..ObjectMeta::default()
+        };
+
+        let mut pod_spec: PodSpec = object.decode_part(&template["spec"])?;
+        if kind == "DaemonSet" {
+            add_daemon_tolerations(&mut pod_spec);
+        }
+        // The node of a stored pod is where that one runs, and does not restrict its copies.
+        if kind == "Pod" && object.is_stored {
+            pod_spec.node_name = None;
         }
 
+        let replicas =
+            replicas(spec, &whole["status"]).ok_or_else(|| object.rejected("its pod count is invalid"))?;
         // A ReplicationController's selector is a plain map, and defaults to the template's labels.
-        let selector = match kind {
-            "ReplicationController" => &json!({"matchLabels": spec.get("selector").unwrap_or(labels)}),
-            _ => &spec["selector"],
+        let selector = if kind == "ReplicationController" {
+            let match_labels = object.decode_part(spec.get("selector").unwrap_or(labels))?;
+            Some(LabelSelector { match_labels, match_expressions: None })
+        } else {
+            object.decode_part(&spec["selector"])?
         };
+
         Ok(Self {
             kind,
-            pod,
-            replicas: replicas(spec, &whole["status"])
-                .ok_or_else(|| object.rejected("its pod count is invalid"))?,
+            pod: Pod { metadata, spec: Some(pod_spec), status: None },
+            replicas,
             first_ordinal: count(&spec["ordinals"]["start"], 0).unwrap_or_default(),
-            selector: object.decode_part(selector)?,
+            selector,
             claims: object.decode_part::<Option<_>>(&spec["volumeClaimTemplates"])?.unwrap_or_default(),
             object: Arc::new(whole),
         })
@@ -362,10 +378,13 @@ fn replicas(spec: &Value, status: &Value) -> Option<usize> {
         return Some(0);
     }
 
+    // A Job has `parallelism` instead of `replicas`, and runs no more pods than it needs `completions`.
     let wanted = count(spec.get("parallelism").unwrap_or(&spec["replicas"]), 1)?;
-    Some(wanted.min(count(&spec["completions"], wanted)?))
+    let completions = count(&spec["completions"], wanted)?;
+    Some(wanted.min(completions))
 }
 
+/// Reads an optional count; `None` if it is set to anything but a non-negative integer.
 fn count(field: &Value, default: usize) -> Option<usize> {
     if field.is_null() { Some(default) } else { field.as_u64()?.try_into().ok() }
 }
