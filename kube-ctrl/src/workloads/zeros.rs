@@ -123,11 +123,15 @@ fn is_equivalent_to_absent(name: &str, value: &Value) -> bool {
         }
         // A `divisor` of `"0"` is the zero value of a quantity, and defaults to one.
         Value::String(text) if name == "divisor" => text == "0",
-        _ if POINTER_FIELDS.contains(&name) => false,
-        Value::String(text) => text.is_empty(),
-        Value::Bool(flag) => !*flag,
-        Value::Number(number) => number.as_i64() == Some(0),
+        Value::String(text) => text.is_empty() && go_omits_zero(name),
+        Value::Bool(flag) => !*flag && go_omits_zero(name),
+        Value::Number(number) => number.as_i64() == Some(0) && go_omits_zero(name),
     }
+}
+
+/// Whether Go omits a string, number or bool field that has its zero value.
+fn go_omits_zero(name: &str) -> bool {
+    !POINTER_FIELDS.contains(&name)
 }
 
 #[cfg(test)]

@@ -71,12 +71,19 @@ pub(crate) struct AutoscalerReconcileInput {
     hpa: Arc<HorizontalPodAutoscaler>,
     /// The scale target. A failure to read it is reported in the HPA's status.
     target: Result<ScaleTarget, ScaleSubresourceError>,
-    /// The replica count computed from each metric. Empty if no metrics had to be fetched.
+    /// The replica count computed from each metric, or the single failure of the target's selector. Empty if no
+    /// metrics had to be fetched.
     proposals: Vec<ReplicaProposalResult>,
     /// The time taken to compute the replica count for each metric.
     computation_times: Vec<Duration>,
     history: ScalingHistory,
     config: AutoscalingConfig,
+}
+
+/// The result of each of an HPA's metrics and the time that it took, in the order of `spec.metrics`.
+struct TimedProposals {
+    proposals: Vec<ReplicaProposalResult>,
+    computation_times: Vec<Duration>,
 }
 
 /// An HPA's scale target, as read from its `scale` subresource.
@@ -158,15 +165,8 @@ impl HorizontalPodAutoscalerController {
         key: &Key,
         spec: &HorizontalPodAutoscalerSpec,
         target: &ScaleTarget,
-    ) -> (Vec<ReplicaProposalResult>, Vec<Duration>) {
-        // Metrics are irrelevant while the replicas are outside `minReplicas` and `maxReplicas`.
-        if target.spec_replicas > spec.max_replicas || target.spec_replicas < min_replicas(spec) {
-            return (Vec::new(), Vec::new());
-        }
-        let pods = match self.target_pods(key, target) {
-            Ok(pods) => pods,
-            Err(failure) => return (vec![Err(failure)], Vec::new()),
-        };
+    ) -> Result<TimedProposals, MetricFailure> {
+        let pods = self.target_pods(key, target)?;
 
         let client = MetricsClient {
             client: self.informers.client(),
@@ -184,7 +184,7 @@ impl HorizontalPodAutoscalerController {
             proposals.push(calculator.propose(metric, reading));
             computation_times.push(started.elapsed());
         }
-        (proposals, computation_times)
+        Ok(TimedProposals { proposals, computation_times })
     }
 
     /// Records the current recommendation and the last scale event, and returns the HPA's history.
@@ -258,8 +258,16 @@ impl Reconcile for HorizontalPodAutoscalerController {
             config: self.config,
         };
         if let Ok(target) = &view.target {
-            if !is_paused(&hpa, target) {
-                (view.proposals, view.computation_times) = self.compute_proposals(key, spec, target).await;
+            // Metrics are irrelevant while the replicas are outside `minReplicas` and `maxReplicas`.
+            let is_within_bounds = (min_replicas(spec)..=spec.max_replicas).contains(&target.spec_replicas);
+            if is_within_bounds && !is_paused(&hpa, target) {
+                match self.compute_proposals(key, spec, target).await {
+                    Ok(computed) => {
+                        view.proposals = computed.proposals;
+                        view.computation_times = computed.computation_times;
+                    }
+                    Err(selector_failure) => view.proposals = vec![Err(selector_failure)],
+                }
             }
             view.history = self.update_history(key, target, &view.proposals);
         }

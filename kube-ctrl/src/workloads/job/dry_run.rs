@@ -2,7 +2,7 @@
 
 use super::outcome::FAILED_INDEXES;
 use super::sync_context::JobSyncContext;
-use super::{JobReconcileInput, is_finished, is_managed_externally};
+use super::{JobReconcileInput, RunningJob, is_finished, is_managed_externally};
 use crate::objects::pods::Pod;
 use crate::runner::Plan;
 use crate::workloads::claim::ClaimedObjects;
@@ -25,11 +25,9 @@ pub(crate) fn plan(job: &Arc<Job>, pods: Vec<Arc<Pod>>, now: Timestamp) -> (Plan
         return (Plan::nothing(), None);
     }
 
-    let view = JobReconcileInput {
-        running: Some((Arc::clone(job), ClaimedObjects::all_owned(pods))),
-        orphan_pods: Vec::new(),
-        backoff_end: None,
-    };
+    let running =
+        RunningJob { job: Arc::clone(job), claim: ClaimedObjects::all_owned(pods), backoff_end: None };
+    let view = JobReconcileInput { running: Some(running), orphan_pods: Vec::new() };
     let failure = JobSyncContext::new(&view, now).and_then(|context| failure_reason(&context));
     (super::plan::plan(&view, now), failure)
 }

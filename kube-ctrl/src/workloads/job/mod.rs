@@ -64,9 +64,16 @@ pub(crate) struct JobController {
 #[derive(Debug)]
 pub(crate) struct JobReconcileInput {
     /// The Job and its pods, unless the Job is finished or deleted.
-    running: Option<(Arc<Job>, ClaimedObjects<Pod>)>,
+    running: Option<RunningJob>,
     /// Pods with the tracking finalizer that no Job will count.
     orphan_pods: Vec<Arc<Pod>>,
+}
+
+/// An unfinished Job that this controller manages.
+#[derive(Debug)]
+struct RunningJob {
+    job: Arc<Job>,
+    claim: ClaimedObjects<Pod>,
     /// The earliest time at which the failure backoff allows new pods.
     backoff_end: Option<Timestamp>,
 }
@@ -78,6 +85,13 @@ impl JobController {
         pods.index(BY_CONTROLLER, claim::controller_index_keys);
         pods.index(BY_JOB, tracking_index_keys);
         Self { informers: informers.clone(), jobs: informers.get(), pods, backoffs: Mutex::default() }
+    }
+
+    /// Returns the input for a key without a Job to run, and forgets its backoff. The pods of `spared` are no orphans.
+    fn observe_only_orphans(&self, key: &Key, spared: Option<&Job>) -> JobReconcileInput {
+        let orphan_pods = self.find_orphan_pods(key, spared);
+        self.backoffs.lock().remove(key);
+        JobReconcileInput { running: None, orphan_pods }
     }
 
     /// Returns the pods that have the tracking finalizer for this Job name, but do not belong to `job`.
@@ -113,21 +127,21 @@ impl Reconcile for JobController {
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<JobReconcileInput>> {
-        // The pods of a finished Job count as orphans, unless their finalizers are another controller's concern.
-        let job = self
-            .jobs
-            .get(key)
-            .filter(|job| is_managed_externally(job) || (job.spec.is_some() && !is_finished(job)));
-        let orphan_pods = self.find_orphan_pods(key, job.as_deref());
+        let Some(job) = self.jobs.get(key) else { return Ok(Some(self.observe_only_orphans(key, None))) };
 
-        let Some(job) = job.filter(|job| !is_managed_externally(job)) else {
-            self.backoffs.lock().remove(key);
-            return Ok(Some(JobReconcileInput { running: None, orphan_pods, backoff_end: None }));
-        };
+        // The finalizers of this Job's pods are another controller's concern, even once it has finished.
+        if is_managed_externally(&job) {
+            return Ok(Some(self.observe_only_orphans(key, Some(job.as_ref()))));
+        }
+        // A finished Job counts no more pods, so its own are orphans too.
+        if job.spec.is_none() || is_finished(&job) {
+            return Ok(Some(self.observe_only_orphans(key, None)));
+        }
 
+        let orphan_pods = self.find_orphan_pods(key, Some(job.as_ref()));
         let claim = ClaimedObjects::new(&self.informers, job.as_ref(), &self.pods, |_| true).await?;
         let backoff_end = self.backoffs.lock().entry(key.clone()).or_default().update(&job, &claim.owned);
-        Ok(Some(JobReconcileInput { running: Some((job, claim)), orphan_pods, backoff_end }))
+        Ok(Some(JobReconcileInput { running: Some(RunningJob { job, claim, backoff_end }), orphan_pods }))
     }
 
     fn plan(&self, view: &JobReconcileInput, now: Timestamp) -> Plan {
@@ -139,7 +153,7 @@ impl Reconcile for JobController {
     }
 
     fn count(&self, view: &JobReconcileInput, summary: &ReconcileSummary<'_>) -> Vec<MetricSample> {
-        let Some((job, _)) = &view.running else { return Vec::new() };
+        let Some(RunningJob { job, .. }) = &view.running else { return Vec::new() };
         metrics::sync_metrics(job, summary)
     }
 }

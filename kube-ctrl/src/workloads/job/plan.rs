@@ -1,8 +1,8 @@
 //! Plans the pod actions for one Job.
 
-use super::JobReconcileInput;
 use super::sync_context::JobSyncContext;
 use super::tracking::{TRACKING_FINALIZER, is_tracked, remove_tracking_finalizer};
+use super::{JobReconcileInput, RunningJob};
 use crate::objects::pods::Pod;
 use crate::runner::{Action, EventToRecord, Key, Plan};
 use crate::workloads::replicaset::{create_pod, delete_pod};
@@ -16,7 +16,7 @@ pub(super) fn plan(view: &JobReconcileInput, now: Timestamp) -> Plan {
     let orphans = view.orphan_pods.iter().map(|pod| remove_tracking_finalizer(pod));
     push_together(&mut actions, orphans.collect());
 
-    let Some((job, claim)) = &view.running else { return Plan::of(actions) };
+    let Some(RunningJob { job, claim, .. }) = &view.running else { return Plan::of(actions) };
     let job = job.as_ref();
     actions.extend(claim.actions_with_finalizer(job, Some(TRACKING_FINALIZER)));
 

@@ -1,11 +1,11 @@
 //! The state of a Job and its pods, computed once per reconcile.
 
-use super::JobReconcileInput;
 use super::indexes::CompletionIndexes;
 use super::outcome::JobOutcome;
 use super::pod_state::{self, COMPLETION_INDEX_KEY, IndexFailures, finish_time, int_annotation};
 use super::policy::{PodFailureAction, match_pod_failure_policy};
 use super::tracking::is_tracked;
+use super::{JobReconcileInput, RunningJob};
 use crate::objects::pods::{self, Pod};
 use crate::workloads::fields::saturating_i32;
 use jiff::Timestamp;
@@ -48,7 +48,7 @@ pub(super) struct JobSyncContext<'a> {
 impl<'a> JobSyncContext<'a> {
     /// Returns `None` if the Job is not running, or has pods to adopt first.
     pub(super) fn new(view: &'a JobReconcileInput, now: Timestamp) -> Option<Self> {
-        let (job, claim) = view.running.as_ref()?;
+        let RunningJob { job, claim, backoff_end } = view.running.as_ref()?;
         let spec = job.spec.as_ref()?;
 
         // A pod counts only once its adoption has given it the tracking finalizer. Until then, it would be replaced.
@@ -80,7 +80,7 @@ impl<'a> JobSyncContext<'a> {
             failed_indexes: None,
             last_failed_pods: BTreeMap::new(),
             finish_condition: None,
-            backoff_end: view.backoff_end,
+            backoff_end: *backoff_end,
             now,
         };
         context.count_terminated_pods();

@@ -1,7 +1,7 @@
 use super::backoff::JobBackoff;
 use super::policy::{PodFailureAction, match_pod_failure_policy};
 use super::sync_context::JobSyncContext;
-use super::{JobReconcileInput, plan, status};
+use super::{JobReconcileInput, RunningJob, plan, status};
 use crate::objects::pods::Pod;
 use crate::runner::{Action, Object};
 use crate::workloads::claim::ClaimedObjects;
@@ -58,7 +58,7 @@ fn pod(name: &str, index: i32, state: char) -> Arc<Pod> {
 fn view(job: Arc<Job>, pods: Vec<Arc<Pod>>) -> JobReconcileInput {
     let backoff_end = JobBackoff::default().update(&job, &pods);
     let claim = ClaimedObjects { owned: pods, adopt: Vec::new(), release: Vec::new() };
-    JobReconcileInput { running: Some((job, claim)), orphan_pods: Vec::new(), backoff_end }
+    JobReconcileInput { running: Some(RunningJob { job, claim, backoff_end }), orphan_pods: Vec::new() }
 }
 
 /// Summarizes the pod actions of a plan: `+index` for a create, `-name` for a delete, `~name` for a finalizer
@@ -286,7 +286,7 @@ fn job_does_not_replace_succeeded_pod_that_it_adopts() {
     let mut orphan = pod("a", -1, 's');
     Arc::make_mut(&mut orphan).metadata.finalizers = None;
     let mut view = view(job(json!({"completions": 1}), json!({})), vec![]);
-    view.running.as_mut().unwrap().1.adopt.push(orphan);
+    view.running.as_mut().unwrap().claim.adopt.push(orphan);
 
     assert_eq!(pod_changes(&plan::plan(&view, now()).actions), ["~a"]);
 }

@@ -112,12 +112,14 @@ impl JobSyncContext<'_> {
                 continue;
             }
 
-            let list = match pods::phase(pod) {
-                "Succeeded" if self.is_indexed() => continue,
-                "Succeeded" => &mut uncounted.succeeded,
-                _ if self.counts_as_failure(pod) => &mut uncounted.failed,
-                _ => continue,
-            };
+            // An Indexed Job records a success in `completedIndexes` instead.
+            let has_succeeded = pods::phase(pod) == "Succeeded";
+            let needs_listing = if has_succeeded { !self.is_indexed() } else { self.counts_as_failure(pod) };
+            if !needs_listing {
+                continue;
+            }
+
+            let list = if has_succeeded { &mut uncounted.succeeded } else { &mut uncounted.failed };
             list.get_or_insert_default().push(uid.clone());
             room -= 1;
         }

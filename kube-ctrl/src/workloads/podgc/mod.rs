@@ -15,6 +15,7 @@ use k8s_openapi::api::core::v1::Node;
 use kube::api::Api;
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,7 +31,7 @@ pub(crate) struct PodGcController {
     pods: Informer<Pod>,
     nodes: Informer<Node>,
     clock: Clock,
-    threshold: usize,
+    threshold: Option<NonZeroUsize>,
     /// The time at which each node that has pods was first missing from the cache, by node name.
     missing_since: Mutex<HashMap<String, Timestamp>>,
 }
@@ -39,8 +40,8 @@ pub(crate) struct PodGcController {
 #[derive(Debug)]
 pub(crate) struct PodGcReconcileInput {
     pods: Vec<Arc<Pod>>,
-    /// The number of terminated pods to keep, or 0 to keep all.
-    threshold: usize,
+    /// The number of terminated pods to keep, or `None` to keep all.
+    threshold: Option<NonZeroUsize>,
     /// The nodes that pods are bound to and that the API server confirms do not exist.
     deleted_nodes: BTreeSet<String>,
     /// The nodes that have the `out-of-service` taint and are not ready.
@@ -56,7 +57,7 @@ impl PodGcController {
             pods: informers.get(),
             nodes: informers.get(),
             clock: config.clock,
-            threshold: config.terminated_pod_threshold,
+            threshold: NonZeroUsize::new(config.terminated_pod_threshold),
             missing_since: Mutex::default(),
         }
     }

@@ -82,9 +82,7 @@ fn stranded_reason(view: &PodGcReconcileInput, pod: &Pod) -> Option<PodGcReason>
 
 /// Returns the terminated pods beyond the threshold: evicted pods first, then the oldest.
 fn excess_terminated_pods(view: &PodGcReconcileInput) -> Vec<&Pod> {
-    if view.threshold == 0 {
-        return Vec::new();
-    }
+    let Some(threshold) = view.threshold else { return Vec::new() };
 
     let mut terminated: Vec<&Pod> = view
         .pods
@@ -92,7 +90,7 @@ fn excess_terminated_pods(view: &PodGcReconcileInput) -> Vec<&Pod> {
         .map(|pod| pod.as_ref())
         .filter(|pod| pods::is_terminal(pod) && !pods::is_terminating(pod))
         .collect();
-    let surplus = terminated.len().saturating_sub(view.threshold);
+    let surplus = terminated.len().saturating_sub(threshold.get());
     if surplus == 0 {
         return Vec::new();
     }

@@ -46,16 +46,26 @@ fn can_batch(informer: &Informer<Pod>, change: &Change<Pod>) -> bool {
         return false;
     }
 
-    // The pod does not count as a replica any more. Only the last pod to stop is reported at once.
+    // The status does not count a terminal pod at all.
+    if pods::is_terminal(old) {
+        return true;
+    }
+
+    // A terminating pod counts only in `terminatingReplicas`. Only the last pod to stop is reported at once.
     if !pods::is_active(old) {
-        return pods::is_terminal(old) || informer.count_by_index(STOPPING, &owner.uid) > 0;
+        return informer.count_by_index(STOPPING, &owner.uid) > 0;
     }
 
     // A replica that has failed or is being deleted needs a replacement.
     let Some(new) = new.filter(|new| pods::is_active(new)) else { return false };
 
-    // A loss of readiness is reported at once, and so is the last pod to become ready.
-    if pods::is_ready(old) { pods::is_ready(new) } else { informer.count_by_index(STARTING, &owner.uid) > 0 }
+    // A loss of readiness is reported at once.
+    if pods::is_ready(old) {
+        return pods::is_ready(new);
+    }
+
+    // Only the last pod to become ready is reported at once.
+    informer.count_by_index(STARTING, &owner.uid) > 0
 }
 
 /// Whether two versions of a pod agree in everything that decides which ReplicaSet it belongs to.

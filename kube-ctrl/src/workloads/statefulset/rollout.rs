@@ -128,7 +128,11 @@ impl StatefulSetPlanner<'_> {
 
     /// Returns the outdated pods that can be deleted while at most `limit` are unavailable.
     fn pods_to_replace_within(&self, limit: usize) -> Vec<&Pod> {
+        // Every unavailable ordinal, whatever the cause, counts against the deletion of an available pod.
         let mut unavailable = self.replicas.iter().filter(|replica| !self.has_available_pod(replica)).count();
+
+        // Outdated pods that are unavailable already escape that check. The limit therefore also bounds the
+        // replacements in flight, or all of those pods would be deleted at once.
         let being_replaced = self.replicas.iter().filter(|replica| self.is_being_replaced(replica)).count();
         let budget = limit.saturating_sub(being_replaced);
 
