@@ -16,12 +16,14 @@ use serde_json::json;
 
 const FORMAT_VERSION: &str = "kube-api/v1";
 const MAX_TOKEN_BYTES: usize = 4096;
+/// The `rv` of an encoded token that resumes at the latest revision.
+const ENCODED_LATEST: Revision = 0;
 
 /// The position at which the next page of a list starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ContinueToken {
-    /// The revision of the whole list, or 0 for the latest.
-    pub(super) revision: Revision,
+    /// The revision of the whole list. A token that replaces an expired one has none, and resumes at the latest.
+    pub(super) revision: Option<Revision>,
     /// The last key of the previous page.
     pub(super) after: Bytes,
 }
@@ -32,7 +34,7 @@ impl ContinueToken {
         let after = self.after.strip_prefix(prefix).unwrap_or_default();
         let fields = json!({
             "v": FORMAT_VERSION,
-            "rv": self.revision,
+            "rv": self.revision.unwrap_or(ENCODED_LATEST),
             "p": String::from_utf8_lossy(prefix),
             "a": String::from_utf8_lossy(after),
         });
@@ -53,8 +55,10 @@ impl ContinueToken {
         if text(&fields, "/p").as_bytes() != prefix {
             return Err(invalid_token("it belongs to another list"));
         }
-        let Some(revision @ 0..) = fields["rv"].as_i64() else {
-            return Err(invalid_token("incorrect encoded start resourceVersion"));
+        let revision = match fields["rv"].as_i64() {
+            Some(ENCODED_LATEST) => None,
+            Some(revision @ 1..) => Some(revision),
+            _ => return Err(invalid_token("incorrect encoded start resourceVersion")),
         };
 
         let after = text(&fields, "/a");

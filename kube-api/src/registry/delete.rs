@@ -189,9 +189,11 @@ impl Registry {
 /// Returns a stored object and its `managedFields`. An object that is not valid JSON is replaced by a stub, so
 /// that it can still be deleted.
 fn decode_for_deletion(subject: &ResourceRequestContext, stored: &StoredObject) -> (Value, String) {
-    if let Ok(live) = stored.live(&subject.kind) {
-        return (live.object, live.managed_fields);
-    }
+    let error = match stored.live(&subject.kind) {
+        Ok(live) => return (live.object, live.managed_fields),
+        Err(error) => error,
+    };
+    tracing::debug!(object = %subject.target(), %error, "deleting an object that cannot be decoded");
 
     let stub = json!({
         "kind": subject.kind.kind,

@@ -76,13 +76,16 @@ impl Registry {
         let cache = self.versioned_cache(&subject.kind)?;
 
         if !options.continue_token.is_empty() {
-            let mut token = ContinueToken::decode(&options.continue_token, &filter.prefix)?;
-            if token.revision == 0 {
-                // The token replaces an expired one, and resumes at the latest revision.
-                cache.wait_fresh().await?;
-                token.revision = cache.list(&filter, 1).revision;
-            }
-            let page = self.list_at(&filter, token.revision, Some(token.after), options.limit).await?;
+            let token = ContinueToken::decode(&options.continue_token, &filter.prefix)?;
+            let revision = match token.revision {
+                Some(revision) => revision,
+                None => {
+                    // The token resumes at the latest revision, for which a list of one object is enough.
+                    cache.wait_fresh().await?;
+                    cache.list(&filter, 1).revision
+                }
+            };
+            let page = self.list_at(&filter, revision, Some(token.after), options.limit).await?;
             return Ok(page.into_served_version(subject));
         }
 
@@ -150,7 +153,7 @@ impl Registry {
     ) -> Result<String> {
         let prefix = keys::prefix(&subject.kind, &subject.namespace);
         let token = ContinueToken::decode(&options.continue_token, &prefix)?;
-        Ok(ContinueToken { revision: 0, ..token }.encode(&prefix))
+        Ok(ContinueToken { revision: None, ..token }.encode(&prefix))
     }
 
     /// Reads a page from the store at `revision`, starting after the key `after`. A `limit` of 0 means none.
@@ -248,7 +251,7 @@ fn is_revision_pinned(subject: &ResourceRequestContext, options: &ListOptions) -
         return matches!(options.version, ResourceVersionMatch::Exact(_));
     }
     let prefix = keys::prefix(&subject.kind, &subject.namespace);
-    ContinueToken::decode(&options.continue_token, &prefix).is_ok_and(|token| token.revision != 0)
+    ContinueToken::decode(&options.continue_token, &prefix).is_ok_and(|token| token.revision.is_some())
 }
 
 /// Warns the client that its list lacks `count` objects, if any.

@@ -219,7 +219,13 @@ impl ResponseRenderer {
             return if is_live { encoder.encode_live(event) } else { encoder.encode_initial(event) };
         }
 
-        let object = nesting::parse(&event.entry.bytes()).ok()?;
+        let object = match nesting::parse(&event.entry.bytes()) {
+            Ok(object) => object,
+            Err(error) => {
+                tracing::debug!(key = ?event.entry.key, %error, "skipping a watch event that cannot be decoded");
+                return None;
+            }
+        };
         let rendered = self.render_object(kind, object);
         self.format.encode_watch_event(event.kind.name(), &rendered)
     }

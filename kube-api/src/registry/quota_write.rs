@@ -246,9 +246,12 @@ impl Registry {
             if kv.key == *key {
                 continue;
             }
-            let Ok(mut quota) = StoredObject::from(kv.clone()).value(quota_kind) else {
-                tracing::debug!(key = ?kv.key, "skipping a ResourceQuota that cannot be decoded");
-                continue;
+            let mut quota = match StoredObject::from(kv.clone()).value(quota_kind) {
+                Ok(quota) => quota,
+                Err(error) => {
+                    tracing::debug!(key = ?kv.key, %error, "skipping a ResourceQuota that cannot be decoded");
+                    continue;
+                }
             };
 
             // Quota usage that is not computed yet is counted when the first object is created.

@@ -161,19 +161,18 @@ impl WatchSession {
     /// Returns the next encoded event and the session to continue with, or `None` when the watch has ended.
     async fn next_frame(mut self: Box<Self>) -> Option<(Bytes, Box<Self>)> {
         loop {
-            let message = match self.watcher.next_initial() {
-                Some(message) => message,
-                None if self.stage == WatchStage::Initial => {
-                    self.stage = WatchStage::Live;
-                    if !self.send_initial_events_end {
+            let message = match self.stage {
+                WatchStage::Initial => {
+                    let Some(message) = self.watcher.next_initial() else {
+                        self.stage = WatchStage::Live;
+                        if self.send_initial_events_end {
+                            return self.initial_events_end_frame();
+                        }
                         continue;
-                    }
-                    let bookmark = self.renderer.initial_events_end(&self.kind, self.watcher.revision);
-                    let frame = self.renderer.format().encode_watch_event("BOOKMARK", &bookmark)?;
-                    return Some((frame, self));
+                    };
+                    message
                 }
-                None if self.stage == WatchStage::Expired => return None,
-                None => {
+                WatchStage::Live => {
                     // An idle watch holds no memory.
                     self.reservation = None;
                     let Some(message) = self.next_live_event().await else { return self.last_frame() };
@@ -181,12 +180,19 @@ impl WatchSession {
                     if let Some(memory) = &self.memory
                         && message.size() >= MIN_RESERVED_READ_BYTES
                     {
-                        // If the tenant's memory stays exhausted, the watch ends and the client can resume it.
                         let reserved = Box::pin(memory.wait_and_reserve(message.size())).await;
-                        self.reservation = Some(reserved.ok()?);
+                        match reserved {
+                            Ok(reservation) => self.reservation = Some(reservation),
+                            Err(error) => {
+                                // The client can resume the watch later.
+                                tracing::debug!(%error, "ending a watch whose tenant's memory stays exhausted");
+                                return None;
+                            }
+                        }
                     }
                     message
                 }
+                WatchStage::Expired => return None,
             };
 
             let Some(mut frame) = self.encode_message(&message) else { continue };
@@ -199,6 +205,13 @@ impl WatchSession {
             }
             return Some((frame, self));
         }
+    }
+
+    /// Returns the bookmark that follows the initial events.
+    fn initial_events_end_frame(self: Box<Self>) -> Option<(Bytes, Box<Self>)> {
+        let bookmark = self.renderer.initial_events_end(&self.kind, self.watcher.revision);
+        let frame = self.renderer.format().encode_watch_event("BOOKMARK", &bookmark)?;
+        Some((frame, self))
     }
 
     /// Returns the error for a watcher whose changes were dropped. Any other watch just ends, and can be resumed.
@@ -249,7 +262,13 @@ impl WatchSession {
             return self.renderer.encode_event(&self.kind, event, frames);
         }
 
-        let entry = event.entry.in_version_of(&self.kind).ok()?;
+        let entry = match event.entry.in_version_of(&self.kind) {
+            Ok(entry) => entry,
+            Err(error) => {
+                tracing::debug!(key = ?event.entry.key, %error, "skipping a watch event that cannot be converted");
+                return None;
+            }
+        };
         self.renderer.encode_event(&self.kind, &SharedWatchEvent::new(event.kind, entry), frames)
     }
 }

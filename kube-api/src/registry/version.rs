@@ -17,6 +17,9 @@ use serde_json::Value;
 
 use super::{Registry, ResourceRequestContext, stored_bytes};
 
+/// The lowest revision of a watch cache that has listed its objects.
+const FIRST_REVISION: Revision = 1;
+
 impl Registry {
     /// Encodes an object in its storage version, with `managedFields` if they are passed separately.
     pub(super) async fn stored_bytes(
@@ -56,15 +59,23 @@ impl Registry {
 
         let mod_revision = revision.unwrap_or(super::ABSENT_REVISION);
         let stored = StoredObject::from(KeyValue { value, mod_revision, ..KeyValue::default() });
-        if kind.converter().is_some() {
-            let stored = Box::pin(self.convert_stored(kind, stored)).await.ok()?;
-            return stored.converted;
-        }
+        let read_back = if kind.converter().is_some() {
+            Box::pin(self.convert_stored(kind, stored)).await.map(|stored| stored.converted)
+        } else {
+            encode_as_served(kind, &stored).map(Some)
+        };
 
-        // `WriteResult` adds the resourceVersion.
-        let mut live = stored.live(kind).ok()?;
-        object::clear_meta(&mut live.object, "resourceVersion");
-        object::encode_with_managed_fields(&live.object, &live.managed_fields).ok()
+        match read_back {
+            Ok(bytes) => bytes,
+            Err(error) => {
+                tracing::debug!(
+                    resource = %kind.plural,
+                    %error,
+                    "failed to read a written object back, so the response has the admitted object"
+                );
+                None
+            }
+        }
     }
 
     /// Returns the revision at which to list a namespace from the store, if it should not wait for the
@@ -80,7 +91,7 @@ impl Registry {
         storage_cache.wait_ready().await?;
 
         let required = match options.version {
-            ResourceVersionMatch::Any => 1,
+            ResourceVersionMatch::Any => FIRST_REVISION,
             ResourceVersionMatch::Latest => self.store.revision().await?,
             ResourceVersionMatch::NotOlderThan(revision) => revision,
             ResourceVersionMatch::Exact(revision) => return Ok(Some(revision)),
@@ -126,4 +137,11 @@ impl Registry {
         let entries = kvs.into_iter().map(|kv| CacheEntry::new(kind, kv.key, kv.value, kv.mod_revision));
         Ok(entries.map(|entry| entry.ok().map(Arc::new)).collect())
     }
+}
+
+/// Encodes a stored object as clients see it, except for the resourceVersion, which `WriteResult` adds.
+fn encode_as_served(kind: &Kind, stored: &StoredObject) -> Result<Bytes> {
+    let mut live = stored.live(kind)?;
+    object::clear_meta(&mut live.object, "resourceVersion");
+    object::encode_with_managed_fields(&live.object, &live.managed_fields)
 }

@@ -80,17 +80,8 @@ impl RequestLabels {
             return Self { resource: OTHER, ..plain };
         };
 
-        let scope = scope_label(info, kind);
-        let is_connect =
-            matches!(info.subresource.as_str(), "log" | "exec" | "attach" | "portforward" | "proxy");
-        let verb = match info.verb {
-            _ if is_connect => "CONNECT",
-            Verb::Watch => "WATCH",
-            Verb::Get | Verb::List if scope == "resource" => "GET",
-            Verb::List => "LIST",
-            Verb::Patch if request.is_apply => "APPLY",
-            _ => plain.verb,
-        };
+        let scope = RequestScope::of(info, kind);
+        let verb = verb_label(request, info, scope);
         let subresource = match info.subresource.as_str() {
             "" => NONE,
             name => kind.subresource(name).map_or(OTHER, |subresource| subresource.name.clone()),
@@ -102,7 +93,7 @@ impl RequestLabels {
             version: kind.version.clone(),
             resource: kind.plural.clone(),
             subresource,
-            scope,
+            scope: scope.label(),
             ..plain
         }
     }
@@ -138,10 +129,17 @@ impl RequestLabels {
 pub(crate) struct ApiServerMetrics {
     registry: Registry,
     requests: RequestMetrics,
-    /// The object registry and the store request metrics, used to prune the series of deleted CRDs.
-    stored: Option<(Arc<crate::registry::Registry>, StoreMetrics)>,
+    /// `None` if the metrics cover only requests.
+    stored: Option<StorageHandles>,
     /// The number of series that the last pruning kept.
     series_after_prune: AtomicUsize,
+}
+
+/// The object registry and the store request metrics, used to prune the series of deleted CRDs.
+#[derive(Debug)]
+struct StorageHandles {
+    objects: Arc<crate::registry::Registry>,
+    store_metrics: StoreMetrics,
 }
 
 impl ApiServerMetrics {
@@ -157,7 +155,7 @@ impl ApiServerMetrics {
         registry.register_collector(Box::new(outbound::WebhookCertificateCollector));
         registry.register_collector(Box::new(crate::policy::auth::JwtMetricsCollector));
 
-        metrics.stored = Some((Arc::clone(objects), store_metrics));
+        metrics.stored = Some(StorageHandles { objects: Arc::clone(objects), store_metrics });
         metrics
     }
 
@@ -192,7 +190,7 @@ impl ApiServerMetrics {
 
     /// Drops the series of custom resources whose CRD is gone.
     fn prune_deleted_crd_series(&self) {
-        let Some((objects, store_metrics)) = &self.stored else { return };
+        let Some(StorageHandles { objects, store_metrics }) = &self.stored else { return };
         let catalog = objects.catalog();
         let cached: HashSet<_> = catalog.caches().map(|(group, plural, _)| (group, plural)).collect();
 
@@ -203,8 +201,7 @@ impl ApiServerMetrics {
 
     /// Counts the request and store series, where those of one label set or stored resource count as one.
     fn series_count(&self) -> usize {
-        let store_series =
-            self.stored.as_ref().map_or(0, |(_, store_metrics)| store_metrics.resource_count());
+        let store_series = self.stored.as_ref().map_or(0, |stored| stored.store_metrics.resource_count());
         self.requests.series_count() + store_series
     }
 
@@ -234,17 +231,51 @@ fn is_deleted_crd(
     group.contains('.') && !cached.contains(&(group, plural)) && catalog.resource(group, plural).is_none()
 }
 
-fn scope_label(info: &RequestInfo, kind: &Kind) -> &'static str {
-    // A list or watch of built-in objects counts as one of a collection, even if it selects a single name.
-    let is_collection = matches!(info.verb, Verb::List | Verb::Watch) && kind.rules.crd_versions().is_none();
-    let names_object = !info.name.is_empty() && !is_collection;
+/// The extent of a resource request, as the `scope` label has it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum RequestScope {
+    Object,
+    Namespace,
+    Cluster,
+}
 
-    if names_object || info.verb == Verb::Create {
-        "resource"
-    } else if info.namespace.is_empty() {
-        "cluster"
-    } else {
-        "namespace"
+impl RequestScope {
+    fn of(info: &RequestInfo, kind: &Kind) -> Self {
+        // A list or watch of built-in objects counts as one of a collection, even if it selects a single name.
+        let is_collection =
+            matches!(info.verb, Verb::List | Verb::Watch) && kind.rules.crd_versions().is_none();
+        let names_object = !info.name.is_empty() && !is_collection;
+
+        if names_object || info.verb == Verb::Create {
+            Self::Object
+        } else if info.namespace.is_empty() {
+            Self::Cluster
+        } else {
+            Self::Namespace
+        }
+    }
+
+    fn label(self) -> &'static str {
+        match self {
+            Self::Object => "resource",
+            Self::Namespace => "namespace",
+            Self::Cluster => "cluster",
+        }
+    }
+}
+
+/// Returns the `verb` label of a resource request, which is its HTTP method unless a more specific label exists.
+fn verb_label(request: LabeledRequest<'_>, info: &RequestInfo, scope: RequestScope) -> &'static str {
+    if matches!(info.subresource.as_str(), "log" | "exec" | "attach" | "portforward" | "proxy") {
+        return "CONNECT";
+    }
+
+    match info.verb {
+        Verb::Watch => "WATCH",
+        Verb::Get | Verb::List if scope == RequestScope::Object => "GET",
+        Verb::List => "LIST",
+        Verb::Patch if request.is_apply => "APPLY",
+        _ => method_label(request.method),
     }
 }
 

@@ -19,8 +19,9 @@ use super::queues::{ExecutingRequest, QueueDecision, QueueSet, QueueSetLimits, R
 use super::retry::RetryAfterTracker;
 use super::seat::{QueueGuard, SeatGuard};
 
-/// The cap on queues per priority level. More would cost memory without isolating flows any better.
-const MAX_QUEUES: u64 = 4096;
+/// The cap on each field of a priority level's `queuing`: `queues`, `handSize` and `queueLengthLimit`. More queues
+/// would cost memory without isolating flows any better.
+const MAX_QUEUING_PARAMETER: u64 = 4096;
 /// The seat limit for one request: as an absolute number, and as a percentage of the level's seats.
 const MAX_REQUEST_SEATS: u32 = 10;
 const MAX_REQUEST_SEATS_PERCENT: u32 = 15;
@@ -78,9 +79,9 @@ fn saturating_u32(value: &Value) -> Option<u32> {
     value.as_u64().map(|number| u32::try_from(number).unwrap_or(u32::MAX))
 }
 
-/// Reads a field of `queuing`, which is 0 if it is absent and at most [`MAX_QUEUES`].
+/// Reads a field of `queuing`, which is 0 if it is absent and at most [`MAX_QUEUING_PARAMETER`].
 fn queuing_parameter(value: &Value) -> usize {
-    usize::try_from(value.as_u64().unwrap_or_default().min(MAX_QUEUES)).unwrap_or_default()
+    usize::try_from(value.as_u64().unwrap_or_default().min(MAX_QUEUING_PARAMETER)).unwrap_or_default()
 }
 
 /// All priority levels, which share the server's seats.
@@ -166,11 +167,17 @@ impl PriorityLevels {
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct SeatAllocation {
     pub(super) is_exempt: bool,
+    /// The level's share of the server's seats.
     pub(super) nominal: u32,
+    /// The seats that the level never lends.
     pub(super) lower: u32,
+    /// The nominal seats plus the borrowing limit.
     pub(super) upper: u32,
+    /// The seats that the last rebalancing gave the level.
     pub(super) current: u32,
+    /// The smoothed seat demand, in which old peaks have decayed.
     pub(super) smoothed: f64,
+    /// The demand during the last adjustment period.
     pub(super) demand: SeatDemandStats,
     /// The maximum number of seats for one request.
     pub(super) max_request_seats: u32,
@@ -184,6 +191,13 @@ pub(super) struct SeatRequest {
     pub(super) flow: u64,
     pub(super) kind: RequestKind,
     pub(super) queue_timeout: Duration,
+}
+
+/// The error for a request that gets no seats, because its priority level is overloaded.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Rejected {
+    /// The `Retry-After` value for the client.
+    pub(super) retry_after_secs: u32,
 }
 
 /// The handle that wakes a queued request with its seats.
@@ -285,12 +299,12 @@ impl PriorityLevel {
         Arc::clone(by_schema.entry(schema.to_owned()).or_default())
     }
 
-    /// Acquires seats for a request, queuing it if none are free. The error is the `Retry-After` value in seconds.
+    /// Acquires seats for a request, queuing it if none are free.
     pub(super) async fn acquire(
         &self,
         schema: &Arc<CompiledFlowSchema>,
         request: SeatRequest,
-    ) -> Result<SeatGuard, u32> {
+    ) -> Result<SeatGuard, Rejected> {
         let SeatRequest { seats, flow, kind, queue_timeout } = request;
         let (waiting, receiver) = {
             let mut queues = self.queues.lock();
@@ -322,10 +336,11 @@ impl PriorityLevel {
         }
     }
 
-    /// Records a rejection, and returns the `Retry-After` value in seconds.
-    fn reject(&self, schema: &CompiledFlowSchema, reason: RejectReason) -> u32 {
+    /// Records a rejection in the metrics and in the level's adaptive `Retry-After` value.
+    fn reject(&self, schema: &CompiledFlowSchema, reason: RejectReason) -> Rejected {
         schema.metrics.record_rejection(reason);
-        self.retry.lock().record_rejection(self.created_at.elapsed().as_secs())
+        let retry_after_secs = self.retry.lock().record_rejection(self.created_at.elapsed().as_secs());
+        Rejected { retry_after_secs }
     }
 
     /// Removes a request that stopped waiting from its queue.

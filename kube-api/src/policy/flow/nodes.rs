@@ -92,13 +92,29 @@ pub(super) fn max_pacing_wait(info: &RequestInfo, queue_timeout: Duration) -> Du
 /// Admits the requests of kubelets to their priority levels.
 #[derive(Debug)]
 pub(super) struct NodeRequestPacer {
-    /// The users that hold a spare seat. Each seat is a semaphore that lives as long as its only permit.
-    spare_lease_seats: parking_lot::Mutex<Vec<(String, Weak<Semaphore>)>>,
+    spare_lease_seats: parking_lot::Mutex<Vec<SpareSeat>>,
     pod_resyncs: BacklogGate,
     resyncs: BacklogGate,
     reads: BacklogGate,
     bulk_writes: BacklogGate,
     turnstile: Turnstile,
+}
+
+/// A spare seat that was given to a Lease renewal.
+#[derive(Debug)]
+struct SpareSeat {
+    /// The user name of the node.
+    holder: String,
+    /// A semaphore that only the renewal's permit keeps alive. The request can thus hold its seat in the same way
+    /// as the permit of a max-in-flight limit.
+    semaphore: Weak<Semaphore>,
+}
+
+impl SpareSeat {
+    /// Whether the renewal still holds its permit.
+    fn is_occupied(&self) -> bool {
+        self.semaphore.strong_count() > 0
+    }
 }
 
 impl NodeRequestPacer {
@@ -142,14 +158,17 @@ impl NodeRequestPacer {
         if schema.name != LEASE_SCHEMA || schema.level.backlog() == 0 {
             return None;
         }
+
         let mut seats = self.spare_lease_seats.lock();
-        seats.retain(|(_, seat)| seat.strong_count() > 0);
-        if seats.len() >= SPARE_LEASE_SEATS || seats.iter().any(|(holder, _)| holder == user) {
+        seats.retain(SpareSeat::is_occupied);
+        if seats.len() >= SPARE_LEASE_SEATS || seats.iter().any(|seat| seat.holder == user) {
             return None;
         }
-        let seat = Arc::new(Semaphore::new(1));
-        seats.push((user.to_owned(), Arc::downgrade(&seat)));
-        seat.try_acquire_owned().ok()
+
+        // The semaphore is new, so its permit is always available.
+        let semaphore = Arc::new(Semaphore::new(1));
+        seats.push(SpareSeat { holder: user.to_owned(), semaphore: Arc::downgrade(&semaphore) });
+        semaphore.try_acquire_owned().ok()
     }
 
     /// Waits until a request of the flow with this hash may enter its priority level.
@@ -173,7 +192,7 @@ impl NodeRequestPacer {
 
     fn has_urgent_renewals(&self) -> bool {
         let mut seats = self.spare_lease_seats.lock();
-        seats.retain(|(_, seat)| seat.strong_count() > 0);
+        seats.retain(SpareSeat::is_occupied);
         seats.len() >= URGENT_LEASE_RENEWALS
     }
 }

@@ -37,7 +37,8 @@ impl RequestSeats {
         }
 
         let acquired = self.schema.level.acquire(&self.schema, self.request).await;
-        let guard = acquired.map_err(|retry_after| Error::Overloaded { retry_after })?;
+        let guard =
+            acquired.map_err(|rejected| Error::Overloaded { retry_after: rejected.retry_after_secs })?;
         *self.held.lock() = Some(guard);
         Ok(())
     }

@@ -236,7 +236,7 @@ async fn apf_releases_seat_on_drop() {
     let first = enter().await.unwrap();
     let mut second = Box::pin(enter());
     assert!(futures::poll!(second.as_mut()).is_pending());
-    assert_eq!(enter().await.unwrap_err(), 1, "the queue is full");
+    assert_eq!(enter().await.unwrap_err().retry_after_secs, 1, "the queue is full");
     drop(first);
     let second = second.await.unwrap();
     let started = Instant::now();

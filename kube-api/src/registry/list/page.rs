@@ -40,7 +40,8 @@ impl ListPage {
         }
 
         if let Some(last) = page.entries.last() {
-            page.continue_token = ContinueToken { revision, after: last.key.clone() }.encode(&filter.prefix);
+            let token = ContinueToken { revision: Some(revision), after: last.key.clone() };
+            page.continue_token = token.encode(&filter.prefix);
         }
 
         // With a selector, it is unknown how many of the other objects belong to the list.

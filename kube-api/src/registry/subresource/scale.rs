@@ -22,6 +22,10 @@ use crate::registry::{
     apply_patch,
 };
 
+/// Stands in for an unset replica count when field ownership is computed. It differs from every valid count, so
+/// that even a write of zero, which a Scale omits, counts as a change.
+const UNSET_REPLICAS: i64 = -1;
+
 /// Reads or writes the Scale of an object.
 pub(super) async fn handle(
     registry: &Registry,
@@ -96,8 +100,7 @@ impl ScaleWrite<'_> {
         let parent = with_replicas(self.subject, self.body_type, &live.object, &desired)?;
 
         if missing_replicas(self.subject, &live.object).is_some() {
-            // Any count changes an unset one, even zero, which a Scale omits.
-            set_replicas(&mut current, "/spec/replicas", -1);
+            set_replicas(&mut current, "/spec/replicas", UNSET_REPLICAS);
         }
 
         let managers = match applied_managers {

@@ -63,8 +63,9 @@ impl ConcurrencyPermits {
 /// The request data needed after the response is ready, for audit, metrics and response headers.
 #[derive(Debug)]
 pub(super) struct RequestRecord {
-    /// The server whose metrics have yet to record the request.
-    server: Option<Arc<ApiServerState>>,
+    server: Arc<ApiServerState>,
+    /// Whether [`RequestRecord::observe`] has run, so that dropping the record does not count the request again.
+    is_observed: bool,
     pub(super) latency: Arc<LatencyTracker>,
     /// Whether the request has passed all filters, and is this server's to answer.
     pub(super) is_routed: bool,
@@ -99,7 +100,8 @@ impl RequestRecord {
         let is_apply =
             content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/apply-patch"));
         Self {
-            server: Some(Arc::clone(server)),
+            server: Arc::clone(server),
+            is_observed: false,
             latency,
             is_routed: false,
             is_apply,
@@ -120,7 +122,11 @@ impl RequestRecord {
     /// an effect.
     pub(super) fn observe(&mut self, completion: Completion) -> Option<ResponseMetricsRecorder> {
         let Completion { code, is_terminated, is_long_running } = completion;
-        let server = self.server.take()?;
+        if self.is_observed {
+            return None;
+        }
+        self.is_observed = true;
+        let server = &self.server;
 
         // As upstream, a request that authentication or authorization has refused is left out.
         if !self.is_routed && !is_terminated {

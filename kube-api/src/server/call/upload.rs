@@ -24,6 +24,42 @@ pub(in crate::server) struct Upload {
     pub(super) reservation: Option<Reservation>,
 }
 
+/// The part of a body that has been received so far.
+enum BodyBuffer {
+    /// Most bodies arrive in one chunk, which is not copied.
+    Single(Bytes),
+    Joined(BytesMut),
+}
+
+impl BodyBuffer {
+    fn len(&self) -> usize {
+        match self {
+            Self::Single(chunk) => chunk.len(),
+            Self::Joined(joined) => joined.len(),
+        }
+    }
+
+    fn push(&mut self, chunk: Bytes) {
+        match self {
+            Self::Single(first) if first.is_empty() => *first = chunk,
+            Self::Single(first) => {
+                let mut joined = BytesMut::with_capacity(first.len() + chunk.len());
+                joined.extend_from_slice(first);
+                joined.extend_from_slice(&chunk);
+                *self = Self::Joined(joined);
+            }
+            Self::Joined(joined) => joined.extend_from_slice(&chunk),
+        }
+    }
+
+    fn into_bytes(self) -> Bytes {
+        match self {
+            Self::Single(chunk) => chunk,
+            Self::Joined(joined) => joined.freeze(),
+        }
+    }
+}
+
 impl ApiServerState {
     /// Reads the request body. The body of a read-only request is skipped, since a client that announced a
     /// body and never sent it would hold a max-in-flight permit.
@@ -44,9 +80,7 @@ impl ApiServerState {
             return Err(Error::TooLarge(limit));
         }
 
-        // Most bodies arrive in one chunk, which is not copied.
-        let mut only_chunk = Bytes::new();
-        let mut joined = BytesMut::new();
+        let mut buffer = BodyBuffer::Single(Bytes::new());
         let mut reservation = None;
         let mut stall_reservation = None;
         loop {
@@ -61,8 +95,7 @@ impl ApiServerState {
 
             // Trailers are ignored.
             let Ok(chunk) = frame.into_data() else { continue };
-            let received = only_chunk.len() + joined.len();
-            let length = received + chunk.len();
+            let length = buffer.len() + chunk.len();
             if length > limit {
                 return Err(Error::TooLarge(limit));
             }
@@ -72,12 +105,7 @@ impl ApiServerState {
                 reservation = self.memory.reserve_upload(call, content_length.unwrap_or(limit))?;
             }
 
-            if received == 0 {
-                only_chunk = chunk;
-            } else {
-                joined.extend_from_slice(&std::mem::take(&mut only_chunk));
-                joined.extend_from_slice(&chunk);
-            }
+            buffer.push(chunk);
         }
 
         // An upload that has released its seats queues for them again.
@@ -85,8 +113,7 @@ impl ApiServerState {
             seats.acquire().await?;
         }
 
-        let bytes = if joined.is_empty() { only_chunk } else { joined.freeze() };
-        Ok(Upload { bytes, reservation })
+        Ok(Upload { bytes: buffer.into_bytes(), reservation })
     }
 
     /// Releases the seats of a stalled HTTP/2 upload if requests are queued. Their unread bodies may have taken the

@@ -110,8 +110,7 @@ impl ApiServerState {
             return Err(Error::bad_request("address not allowed"));
         };
 
-        let port = if target.port.is_empty() { first_port(&pod) } else { target.port.to_owned() };
-        let address = SocketAddr::new(ip, target.port_number(&port)?);
+        let address = SocketAddr::new(ip, target.port_number(first_port(&pod).as_deref())?);
         Ok(ProxyDestination::Direct { address, tls: target.tls })
     }
 
@@ -121,11 +120,14 @@ impl ApiServerState {
         let namespace = info.namespace.as_str();
 
         // Endpoints know a Service's port only by its name, so a number is looked up in the Service.
-        let port = if target.port.parse::<u64>().is_ok() {
-            let service = self.get_core_object("services", namespace, target.name).await?;
-            port_name(&service, target.port)?
-        } else {
-            target.port.to_owned()
+        let port = match target.port {
+            Some(number) if number.parse::<u64>().is_ok() => {
+                let service = self.get_core_object("services", namespace, target.name).await?;
+                port_name(&service, number)?
+            }
+            Some(name) => name.to_owned(),
+            // A URL without a port selects the Service's unnamed one.
+            None => String::new(),
         };
 
         let endpoints = self.get_core_object("endpoints", namespace, target.name).await?;
@@ -160,7 +162,7 @@ impl ApiServerState {
         let target = ProxyTarget::parse(&info.name, "node")?;
         let node = self.get_core_object("nodes", "", target.name).await?;
         let kubelet = kubelet_address(&node, target.name, &self.registry.config.node_address_types)?;
-        let is_for_kubelet = target.port.is_empty() || target.port == kubelet.port.to_string();
+        let is_for_kubelet = target.port.is_none_or(|port| port == kubelet.port.to_string());
 
         if tunnel::is_used_by(&node) {
             if !is_for_kubelet {
@@ -174,7 +176,7 @@ impl ApiServerState {
         if is_for_kubelet {
             return Ok(ProxyDestination::Kubelet(NodeAddress { host: ip.to_string(), ..kubelet }));
         }
-        let address = SocketAddr::new(ip, target.port_number(target.port)?);
+        let address = SocketAddr::new(ip, target.port_number(None)?);
         Ok(ProxyDestination::Direct { address, tls: target.tls })
     }
 }

@@ -13,8 +13,8 @@ const HTTPS_PORT: u16 = 443;
 pub(super) struct ProxyTarget<'t> {
     pub(super) tls: bool,
     pub(super) name: &'t str,
-    /// A port number or name. May be empty.
-    pub(super) port: &'t str,
+    /// A port number or name, if the URL has one.
+    pub(super) port: Option<&'t str>,
 }
 
 impl<'t> ProxyTarget<'t> {
@@ -22,9 +22,10 @@ impl<'t> ProxyTarget<'t> {
     pub(super) fn parse(id: &'t str, resource: &str) -> Result<Self> {
         let parts: Vec<&str> = id.split(':').collect();
         let target = match parts[..] {
-            [name] => Some(Self { tls: false, name, port: "" }),
-            [name, port] | ["" | "http", name, port] => Some(Self { tls: false, name, port }),
-            ["https", name, port] => Some(Self { tls: true, name, port }),
+            [name] | [name, ""] | ["" | "http", name, ""] => Some(Self { tls: false, name, port: None }),
+            [name, port] | ["" | "http", name, port] => Some(Self { tls: false, name, port: Some(port) }),
+            ["https", name, ""] => Some(Self { tls: true, name, port: None }),
+            ["https", name, port] => Some(Self { tls: true, name, port: Some(port) }),
             _ => None,
         };
 
@@ -34,11 +35,11 @@ impl<'t> ProxyTarget<'t> {
         }
     }
 
-    /// Parses a port number, defaulting to the scheme's port if it is empty.
-    pub(super) fn port_number(&self, port: &str) -> Result<u16> {
-        if port.is_empty() {
+    /// Returns the number of the port to dial: the URL's, or else `default`, or else the scheme's.
+    pub(super) fn port_number(&self, default: Option<&str>) -> Result<u16> {
+        let Some(port) = self.port.or(default) else {
             return Ok(if self.tls { HTTPS_PORT } else { HTTP_PORT });
-        }
+        };
         match port.parse::<u16>() {
             Ok(number) if number > 0 => Ok(number),
             _ => Err(Error::Unavailable(format!("error trying to reach service: unknown port {port:?}"))),
@@ -46,12 +47,12 @@ impl<'t> ProxyTarget<'t> {
     }
 }
 
-/// Returns the first container port that a pod declares, or an empty string.
-pub(super) fn first_port(pod: &Value) -> String {
+/// Returns the first container port that a pod declares, in the form that it would have in a URL.
+pub(super) fn first_port(pod: &Value) -> Option<String> {
     list(pod, "/spec/containers")
         .iter()
         .find_map(|container| container.at("/ports/0/containerPort")?.as_u64())
-        .map_or_default(|port| port.to_string())
+        .map(|port| port.to_string())
 }
 
 /// Resolves a Service port number to the port's name. A name is returned unchanged.
@@ -109,11 +110,11 @@ mod tests {
     fn proxy_target_parses_scheme_name_and_port() {
         let target = |tls, name, port| ProxyTarget { tls, name, port };
         for (id, expected) in [
-            ("a", target(false, "a", "")),
-            ("a:http", target(false, "a", "http")),
-            ("https:a:8443", target(true, "a", "8443")),
-            ("https:a:", target(true, "a", "")),
-            ("http:a:80", target(false, "a", "80")),
+            ("a", target(false, "a", None)),
+            ("a:http", target(false, "a", Some("http"))),
+            ("https:a:8443", target(true, "a", Some("8443"))),
+            ("https:a:", target(true, "a", None)),
+            ("http:a:80", target(false, "a", Some("80"))),
         ] {
             assert_eq!(ProxyTarget::parse(id, "pod").unwrap(), expected, "{id}");
         }
@@ -121,8 +122,8 @@ mod tests {
             let error = ProxyTarget::parse(id, "pod").unwrap_err();
             assert_eq!(error.to_string(), format!("invalid pod request {id:?}"));
         }
-        assert_eq!(target(true, "a", "").port_number("").unwrap(), 443);
-        assert_eq!(target(true, "a", "").port_number("0").unwrap_err().code(), 503);
+        assert_eq!(target(true, "a", None).port_number(None).unwrap(), 443);
+        assert_eq!(target(true, "a", None).port_number(Some("0")).unwrap_err().code(), 503);
     }
 
     #[test]

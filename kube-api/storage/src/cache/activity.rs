@@ -1,5 +1,4 @@
 //! The metrics of how a watch cache follows the store, and of the lists of its resource.
-#![expect(missing_docs, reason = "internal")]
 
 use std::sync::atomic::AtomicU64;
 
@@ -12,17 +11,23 @@ const DISPATCH_BUCKETS: &[f64] = &[0.0001, 0.001, 0.005, 0.025, 0.1, 0.5, 1.0, 5
 pub struct WatchCacheActivity {
     /// The duration of each successful relist.
     pub initializations: AtomicHistogram,
+    /// The relists that failed.
     pub initialization_errors: AtomicU64,
     /// The time from the arrival of each event from the store until it is in the watchers' queues.
     pub dispatches: AtomicHistogram,
     /// The progress notifications received from the store.
     pub bookmarks: AtomicU64,
+    /// The stored objects that could not be decoded.
     pub decode_errors: AtomicU64,
+    /// The lists that were served from the cache.
     pub cache_lists: AtomicU64,
+    /// The objects that lists from the cache returned.
     pub returned_from_cache: AtomicU64,
     /// The duration of each list that was read from the store.
     pub store_lists: AtomicHistogram,
+    /// The objects that lists read from the store, including those that their selectors ruled out.
     pub fetched_from_store: AtomicU64,
+    /// The objects that lists from the store returned.
     pub returned_from_store: AtomicU64,
 }
 

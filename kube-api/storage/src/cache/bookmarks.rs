@@ -37,9 +37,10 @@ impl BookmarkRound {
     /// Sends the next batch of bookmarks, and returns the number of watchers that were terminated because their
     /// queue was full. All changes up to `revision` must have been dispatched.
     pub(super) fn send_batch(&mut self, revision: Revision) -> usize {
-        let batch = self.pending.len().saturating_sub(self.batch_size);
+        // The batch is taken from the end, so that the remaining channels need not move.
+        let batch_start = self.pending.len().saturating_sub(self.batch_size);
         let mut terminated = 0;
-        for (channel, limits) in self.pending.drain(batch..) {
+        for (channel, limits) in self.pending.drain(batch_start..) {
             terminated += channel.queue.lock().push(QueuedMessage::bookmark(revision), limits);
             channel.notify.notify_waiters();
         }
@@ -51,12 +52,14 @@ impl BookmarkRound {
 #[derive(Debug)]
 pub(super) struct BookmarkBatchTimer {
     pause: Duration,
+    /// The time at which the next batch is due, or `None` between two rounds.
     next: Option<Instant>,
 }
 
 impl BookmarkBatchTimer {
     pub(super) fn new(bookmark_interval: Duration) -> Self {
-        Self { pause: bookmark_interval / (2 * MAX_BATCHES), next: None }
+        let longest_round = bookmark_interval / 2;
+        Self { pause: longest_round / MAX_BATCHES, next: None }
     }
 
     /// Schedules another batch, unless the round is complete.

@@ -1,5 +1,12 @@
 //! A queue shared by all watchers with the same filter. Each change is enqueued once, and removed when the
 //! last watcher has read it.
+//!
+//! The queue only counts its readers. A reader's state follows from its cursor:
+//!
+//! - It is *active* while the cursor is not before the first queued message.
+//! - It is *terminated* if the cursor is before that message, and the queue has kept a copy of the messages that the
+//!   reader had yet to read. It receives those, and no later ones.
+//! - It is *expired* if the cursor is before that message, and there is no such copy.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -11,6 +18,8 @@ use super::watcher::WatchMessage;
 
 /// The number of bytes after which a watcher stops taking messages from the queue in one read.
 const MAX_READ_BYTES: usize = 64 * 1024;
+/// The number of messages that an empty queue keeps room for.
+const IDLE_CAPACITY: usize = 16;
 
 /// The limits on the number and total size of messages queued for one watcher.
 #[derive(Debug, Clone, Copy)]
@@ -134,8 +143,11 @@ impl BroadcastQueue {
     /// Removes the readers that have yet to read a message up to `revision`, and drops their messages.
     pub(super) fn expire_through(&mut self, revision: Revision) {
         while self.oldest_revision().is_some_and(|oldest| oldest <= revision) {
-            if self.terminated.pop_first().is_none() {
+            // Terminated readers are further behind than any active one, so they expire first.
+            if self.terminated.is_empty() {
                 self.remove_readers(0, self.slowest_readers());
+            } else {
+                self.terminated.pop_first();
             }
         }
     }
@@ -165,7 +177,10 @@ impl BroadcastQueue {
             }
         }
         self.trim();
-        if next == cursor && self.is_closed {
+
+        // A closed queue ends a reader only once it has nothing left to read.
+        let is_caught_up = next == cursor;
+        if is_caught_up && self.is_closed {
             self.leave(cursor);
             return None;
         }
@@ -228,7 +243,7 @@ impl BroadcastQueue {
         }
         // Most queues are idle, and must not keep the capacity of their largest burst.
         if self.unread.is_empty() {
-            self.unread.shrink_to(16);
+            self.unread.shrink_to(IDLE_CAPACITY);
         }
     }
 }

@@ -45,8 +45,12 @@ pub(super) struct QueueSet<T> {
     /// The virtual time: the work offered to each active queue since the start, in seat-seconds.
     virtual_time: f64,
     now: Instant,
+    /// The index of the queue that dispatched a request last.
     last_served: usize,
-    arrivals: u64,
+    /// The number of requests that were assigned a queue, which breaks ties within a hand.
+    arrivals: usize,
+    /// The ID of the next request that is queued.
+    next_id: u64,
     pub(super) demand: SeatDemandIntegrator,
 }
 
@@ -62,6 +66,7 @@ struct FairQueue<T> {
 struct WaitingRequest<T> {
     id: u64,
     seats: u32,
+    /// The virtual time at which the request was queued.
     arrival: f64,
     wake: T,
 }
@@ -69,6 +74,7 @@ struct WaitingRequest<T> {
 /// The record of an executing request, needed to release its seats.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct ExecutingRequest {
+    /// The index of the queue that is charged for the work, or `None` if the priority level does not queue.
     queue: Option<usize>,
     pub(super) seats: u32,
     started_at: Instant,
@@ -141,6 +147,7 @@ impl<T> QueueSet<T> {
             now,
             last_served: 0,
             arrivals: 0,
+            next_id: 0,
             demand: SeatDemandIntegrator::new(now),
         };
         queues.grow();
@@ -217,13 +224,17 @@ impl<T> QueueSet<T> {
 
     /// Picks the queue with the least queued work from the flow's hand, breaking ties round-robin.
     fn choose_queue(&mut self, flow: u64) -> usize {
-        let (hand, count) = deal(flow, self.limits.queues, self.limits.hand_size);
-        let count = count.max(1);
-        let turn = usize::try_from(self.arrivals % count as u64).unwrap_or_default();
+        let hand = deal(flow, self.limits.queues, self.limits.hand_size);
+        let candidates = hand.queues();
+        let turn = self.arrivals.checked_rem(candidates.len()).unwrap_or_default();
         self.arrivals = self.arrivals.wrapping_add(1);
 
-        (0..count)
-            .filter_map(|offset| hand.get((turn + offset) % count).copied())
+        // The first of equal queues wins, so each arrival starts one card further into its hand.
+        let (skipped, from_turn) = candidates.split_at(turn);
+        from_turn
+            .iter()
+            .chain(skipped)
+            .copied()
             .min_by_key(|index| self.queues.get(*index).map_or(0, FairQueue::waiting_seats))
             .unwrap_or_default()
     }
@@ -247,7 +258,9 @@ impl<T> QueueSet<T> {
 
     /// Adds a request to the queue that [`QueueSet::arrive`] chose, and returns an ID for cancelling it.
     pub(super) fn enqueue(&mut self, index: usize, seats: u32, wake: T) -> u64 {
-        let id = self.arrivals;
+        let id = self.next_id;
+        self.next_id = id.wrapping_add(1);
+
         let Some(queue) = self.queues.get_mut(index) else { return id };
         if !queue.is_active() {
             queue.virtual_start = self.virtual_time;
