@@ -274,7 +274,7 @@ fn all_containers_restarting(input: &PodSyncInput<'_>, phase: PodPhase) -> Compu
 /// ignore such a failure.
 fn disruption_message<'a>(input: &PodSyncInput<'a>, phase: PodPhase) -> Option<&'a str> {
     if let Some(termination) = &input.state.termination {
-        return termination.is_disruption.then_some(termination.message.as_str());
+        return termination.request.is_disruption.then_some(termination.request.message.as_str());
     }
 
     let is_disrupted = phase == PodPhase::Failed

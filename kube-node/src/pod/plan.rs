@@ -186,7 +186,7 @@ impl PodSyncInput<'_> {
     /// Returns whether this kubelet or an earlier one has evicted the pod.
     pub(crate) fn is_evicted(&self) -> bool {
         if let Some(termination) = &self.state.termination
-            && termination.reason == TerminationReason::Evicted
+            && termination.request.reason == TerminationReason::Evicted
         {
             return true;
         }
@@ -218,8 +218,8 @@ pub(crate) fn desired_state(input: &PodSyncInput<'_>, deleted_at: Option<Timesta
     let meta = &input.pod.metadata;
     let deletion_grace = meta.deletion_grace_period_seconds;
     let pod_grace = termination_grace_seconds(input.pod);
-    let terminated_at = input.state.terminating_since;
-    let override_grace = input.state.termination.as_ref().and_then(|termination| termination.grace);
+    let terminated_at = input.state.termination.as_ref().map(|termination| termination.since);
+    let override_grace = input.state.termination.as_ref().and_then(|termination| termination.request.grace);
 
     if let Some(since) = deleted_at {
         let max_grace = pod_grace.max(MIN_GRACE_SECONDS);

@@ -71,6 +71,7 @@ impl PodContainer {
 
     /// Returns whether the container is restarted after exiting with `exit_code`.
     pub(crate) fn restarts_after(&self, exit_code: i32) -> bool {
+        // A matching rule overrides the policy. Both `Restart` and `RestartAllContainers` restart this container.
         if let Some(action) = self.action_after(exit_code) {
             return action.starts_with("Restart");
         }
@@ -107,8 +108,10 @@ impl PodContainer {
 
     /// Hashes the spec fields whose change restarts a running container: the name and the image.
     pub(crate) fn hash(&self) -> String {
+        const HASH_BYTES: usize = 4;
+
         let text = format!("{}\0{}", self.spec.name, self.spec.image.as_deref().unwrap_or_default());
-        hex::encode(&Sha256::digest(text.as_bytes())[..4])
+        hex::encode(&Sha256::digest(text.as_bytes())[..HASH_BYTES])
     }
 }
 

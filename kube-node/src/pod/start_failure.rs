@@ -37,18 +37,34 @@ pub(crate) struct ContainerStartError {
     pub(crate) reason: StartFailureReason,
     pub(crate) message: String,
     /// The image, if the error is about pulling or inspecting it.
-    pub(crate) image: Option<String>,
-    /// Whether the image that failed to be pulled or inspected is missing from the node.
+    pub(crate) image: Option<FailedImage>,
+}
+
+/// An image that could not be pulled or inspected.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct FailedImage {
+    pub(crate) name: String,
+    /// Whether the image is known to be missing from the node. Its appearance then ends the pull backoff.
     pub(crate) is_absent: bool,
 }
 
 impl ContainerStartError {
     pub(crate) fn new(reason: StartFailureReason, message: String) -> Self {
-        Self { reason, message, image: None, is_absent: false }
+        Self { reason, message, image: None }
     }
 
+    /// Returns an error in pulling or inspecting `image`.
     pub(crate) fn image(reason: StartFailureReason, message: String, image: &str) -> Self {
-        Self { image: Some(image.to_owned()), ..Self::new(reason, message) }
+        let image = FailedImage { name: image.to_owned(), is_absent: false };
+        Self { reason, message, image: Some(image) }
+    }
+
+    /// Records that the image of this error is missing from the node.
+    pub(crate) fn with_absent_image(mut self) -> Self {
+        if let Some(image) = &mut self.image {
+            image.is_absent = true;
+        }
+        self
     }
 }
 

@@ -87,8 +87,8 @@ pub(crate) fn compute(
     if is_terminal_phase(phase)
         && let Some(termination) = &input.state.termination
     {
-        status.reason = Some(termination.reason.as_str().to_owned());
-        status.message = Some(termination.message.clone());
+        status.reason = Some(termination.request.reason.as_str().to_owned());
+        status.message = Some(termination.request.message.clone());
     }
 
     // A pod that has no IPs any more keeps reporting its last ones.

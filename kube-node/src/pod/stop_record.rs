@@ -49,9 +49,14 @@ impl StopRecord {
         record
     }
 
+    /// Reads a container's record. A container without the annotation has the default one.
     pub(crate) fn read(container: &ContainerStatus) -> Self {
-        let text = container.annotations.get(names::STOP_RECORD);
-        text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+        let Some(text) = container.annotations.get(names::STOP_RECORD) else { return Self::default() };
+
+        serde_json::from_str(text).unwrap_or_else(|error| {
+            tracing::debug!(container = %container.id, %error, "ignoring a container's malformed stop record");
+            Self::default()
+        })
     }
 
     /// Returns the annotation's value. Most containers need none.
@@ -59,6 +64,8 @@ impl StopRecord {
         if *self == Self::default() {
             return None;
         }
+
+        // Serializing cannot fail, because the record contains no map with keys other than strings.
         serde_json::to_string(self).ok()
     }
 

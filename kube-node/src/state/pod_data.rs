@@ -57,7 +57,8 @@ pub(crate) struct PodDataLimiter {
 impl PodDataLimiter {
     pub(crate) fn new(config: &Config) -> Self {
         let limit = config.pod_data_limit;
-        let allowance = limit / 4 / config.max_pods.max(1) as usize;
+        let all_allowances = quarter_of(limit);
+        let allowance = all_allowances / config.max_pods.max(1) as usize;
 
         // Fetched objects are not charged. Instead, a namespace gets as many permits as the largest fetches that fit
         // within the limit.
@@ -72,7 +73,19 @@ impl PodDataLimiter {
 
     /// Returns the bytes that one operation may fetch or build: a quarter of the limit, up to a fixed maximum.
     pub(crate) fn operation_limit(&self) -> usize {
-        (self.limit / 4).min(MAX_OPERATION_BYTES)
+        quarter_of(self.limit).min(MAX_OPERATION_BYTES)
+    }
+
+    /// Returns the bytes that all pods may take beyond their allowances: the three quarters of the limit that the
+    /// allowances leave.
+    fn node_excess_limit(&self) -> usize {
+        quarter_of(self.limit) * 3
+    }
+
+    /// Returns the bytes that the pods of one namespace may take beyond their allowances: half of the limit, so
+    /// that some remain for other namespaces.
+    fn namespace_excess_limit(&self) -> usize {
+        self.limit / 2
     }
 
     /// Waits until the namespace may hold another set of fetched objects. Each namespace has its own permits, so
@@ -104,8 +117,7 @@ impl PodDataLimiter {
         Ok(())
     }
 
-    /// Checks that a pod may take `total` bytes beside the `others`. What pods take beyond their allowances may
-    /// reach half of the limit in one namespace, and three quarters on the node.
+    /// Checks that a pod may take `total` bytes beside the `others`. `total` must exceed the pod's allowance.
     fn check_room<'a>(
         &self,
         namespace: &str,
@@ -122,18 +134,14 @@ impl PodDataLimiter {
             }
         }
 
-        let (whose, limit) = if in_namespace > self.limit / 2 {
-            (format!("the pods of namespace {namespace}"), self.limit / 2)
-        } else if on_node > self.limit / 4 * 3 {
-            ("all pods".to_owned(), self.limit / 4 * 3)
-        } else {
-            return Ok(());
-        };
-        Err(Error::Failed(format!(
-            "the pod's containers, volumes and environment need {} of the kubelet's memory, of which {whose} together get {}",
-            format_size(total),
-            format_size(limit)
-        )))
+        if in_namespace > self.namespace_excess_limit() {
+            let pods = format!("the pods of namespace {namespace}");
+            return Err(no_room_error(total, &pods, self.namespace_excess_limit()));
+        }
+        if on_node > self.node_excess_limit() {
+            return Err(no_room_error(total, "all pods", self.node_excess_limit()));
+        }
+        Ok(())
     }
 
     pub(crate) fn release(&self, uid: &str, data: &PodData) {
@@ -145,6 +153,19 @@ impl PodDataLimiter {
     pub(crate) fn release_pod(&self, uid: &str) {
         self.by_uid.lock().remove(uid);
     }
+}
+
+fn quarter_of(bytes: usize) -> usize {
+    bytes / 4
+}
+
+/// Returns the error for a pod whose `needed` bytes do not fit within the `limit` that these `pods` share.
+fn no_room_error(needed: usize, pods: &str, limit: usize) -> Error {
+    Error::Failed(format!(
+        "the pod's containers, volumes and environment need {} of the kubelet's memory, of which {pods} together get {}",
+        format_size(needed),
+        format_size(limit)
+    ))
 }
 
 #[cfg(test)]

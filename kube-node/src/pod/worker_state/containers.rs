@@ -113,19 +113,19 @@ impl ContainerHistory {
             return;
         }
 
-        let ContainerStartError { reason, message, image, is_absent } = error;
+        let ContainerStartError { reason, message, image } = error;
         let mut failure =
             ContainerStartFailure { reason, message, retry_at: now + START_RETRY_DELAY, pull_backoff: None };
         if let Some(image) = image {
             let next = Backoff::next(self.pull_backoffs.get(name), now);
             self.pull_backoffs.insert(name.to_owned(), next);
-            if is_absent {
-                self.absent_images.insert(name.to_owned(), image.clone());
+            if image.is_absent {
+                self.absent_images.insert(name.to_owned(), image.name.clone());
             }
 
             // The status shows the error itself for the first fifth of the delay, and then `ImagePullBackOff`.
             failure.retry_at = now + next.delay;
-            failure.pull_backoff = Some(ImagePullBackoff { from: now + next.delay / 5, image });
+            failure.pull_backoff = Some(ImagePullBackoff { from: now + next.delay / 5, image: image.name });
         }
         self.start_failures.insert(name.to_owned(), failure);
     }

@@ -46,13 +46,19 @@ pub(crate) struct PodWorkerState {
     pub(crate) resize: ResizeState,
     pub(crate) details: StatusDetails,
     /// Set if the kubelet is terminating this pod permanently.
-    pub(crate) termination: Option<PodTermination>,
-    /// When `termination` was set.
-    pub(crate) terminating_since: Option<Timestamp>,
+    pub(crate) termination: Option<ActiveTermination>,
     /// Set while the node shuts down, if the pod is to run again afterwards.
     pub(crate) suspension: Option<Suspension>,
     /// Whether the pod is being stopped, in which case container exits do not trigger `RestartAllContainers`.
     pub(crate) is_stopping: bool,
+}
+
+/// A permanent termination that the pod worker has begun.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ActiveTermination {
+    pub(crate) request: PodTermination,
+    /// The start of the grace period.
+    pub(crate) since: Timestamp,
 }
 
 /// The stop of a pod that runs again after the node's shutdown.
@@ -82,15 +88,16 @@ impl PodWorkerState {
     /// Terminates the pod permanently. A pod that is already terminating keeps its first reason and gets the
     /// shorter grace period. `pod_grace` is its `terminationGracePeriodSeconds`.
     pub(crate) fn terminate(&mut self, termination: PodTermination, pod_grace: i64, now: Timestamp) {
-        let (Some(existing), Some(since)) = (&mut self.termination, self.terminating_since) else {
-            self.termination = Some(termination);
-            self.terminating_since = Some(now);
+        let Some(active) = &mut self.termination else {
+            self.termination = Some(ActiveTermination { request: termination, since: now });
             return;
         };
 
         if let Some(grace) = termination.grace {
-            let requested = now.duration_since(since).as_secs().saturating_add(grace);
-            existing.grace = Some(existing.grace.unwrap_or(pod_grace).min(requested));
+            // The new grace period starts now, but the stored one counts from the first request.
+            let requested = now.duration_since(active.since).as_secs().saturating_add(grace);
+            let current = active.request.grace.unwrap_or(pod_grace);
+            active.request.grace = Some(current.min(requested));
         }
     }
 
@@ -105,9 +112,10 @@ impl PodWorkerState {
 
     /// Terminates a pod that failed admission, unless it is terminating already.
     pub(crate) fn reject(&mut self, PodRejection { reason, message }: PodRejection, now: Timestamp) {
-        self.terminating_since.get_or_insert(now);
-        self.termination
-            .get_or_insert_with(|| PodTermination::new(reason, format!("Pod was rejected: {message}")));
+        if self.termination.is_none() {
+            let request = PodTermination::new(reason, format!("Pod was rejected: {message}"));
+            self.termination = Some(ActiveTermination { request, since: now });
+        }
     }
 
     /// Drops the state of containers that no longer exist.

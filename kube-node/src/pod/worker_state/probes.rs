@@ -1,6 +1,6 @@
 //! The probe results of a pod's running containers.
 
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, Probe};
 use vecmap::VecMap;
 
 use crate::{
@@ -65,6 +65,12 @@ impl ContainerProbeState {
         // An init container is ready only once it has completed.
         Self { started, ready: ready && container.kind != ContainerKind::Init, ..Self::default() }
     }
+
+    /// Records that the container has to be stopped because `probe` has failed. No later success undoes this.
+    fn fail(&mut self, cause: &'static str, probe: Option<&Probe>) {
+        let grace = probe.and_then(|probe| probe.termination_grace_period_seconds);
+        self.failure = Some(ProbeFailure { cause, grace });
+    }
 }
 
 /// The probe results by container instance, like upstream's results managers.
@@ -107,23 +113,19 @@ impl ProbeResults {
         success: bool,
     ) {
         let Some(state) = self.0.get_mut(id) else { return };
-        let (cause, probe) = match (kind, success) {
-            (ProbeType::Startup, false) => ("failed startup probe", &container.spec.startup_probe),
-            (ProbeType::Liveness, false) => ("failed liveness probe", &container.spec.liveness_probe),
-            (ProbeType::Liveness, true) => return,
-            (ProbeType::Startup, true) => {
-                state.started = true;
-                return;
-            }
-            (ProbeType::Readiness, ready) => {
-                state.ready = ready;
-                state.probed = true;
-                return;
-            }
-        };
+        let spec = &container.spec;
 
-        let grace = probe.as_ref().and_then(|probe| probe.termination_grace_period_seconds);
-        state.failure = Some(ProbeFailure { cause, grace });
+        match kind {
+            ProbeType::Startup if success => state.started = true,
+            ProbeType::Startup => state.fail("failed startup probe", spec.startup_probe.as_ref()),
+            ProbeType::Liveness if success => {}
+            ProbeType::Liveness => state.fail("failed liveness probe", spec.liveness_probe.as_ref()),
+            // A container that is not ready keeps running.
+            ProbeType::Readiness => {
+                state.ready = success;
+                state.probed = true;
+            }
+        }
     }
 
     /// Adopts `started` and `ready` from a status that arrived after the containers were observed, where no probe

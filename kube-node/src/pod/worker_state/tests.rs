@@ -44,7 +44,7 @@ fn exited(instances: u32) -> ObservedPod {
 
 fn pull_error() -> ContainerStartError {
     let error = ContainerStartError::image(StartFailureReason::ImagePull, "not found".to_owned(), "web:1");
-    ContainerStartError { is_absent: true, ..error }
+    error.with_absent_image()
 }
 
 #[test]
@@ -195,7 +195,8 @@ fn second_termination_keeps_the_reason_and_can_only_shorten_the_grace_period() {
     state.terminate(termination(TerminationReason::DeadlineExceeded, None), 30, at(0));
     state.terminate(termination(TerminationReason::Evicted, Some(1)), 30, at(5));
     state.terminate(termination(TerminationReason::NodeShutdown, Some(20)), 30, at(5));
-    assert_eq!(state.termination, Some(termination(TerminationReason::DeadlineExceeded, Some(6))));
+    let request = termination(TerminationReason::DeadlineExceeded, Some(6));
+    assert_eq!(state.termination, Some(ActiveTermination { request, since: at(0) }));
 }
 
 #[test]
@@ -205,5 +206,5 @@ fn rejection_leaves_an_earlier_eviction_as_it_is() {
 
     state.terminate(eviction.clone(), 30, at(0));
     state.reject(PodRejection::new("VolumeAttachmentLimitExceeded", "full"), at(1));
-    assert_eq!((state.termination, state.terminating_since), (Some(eviction), Some(at(0))));
+    assert_eq!(state.termination, Some(ActiveTermination { request: eviction, since: at(0) }));
 }

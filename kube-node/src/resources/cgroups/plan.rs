@@ -29,17 +29,31 @@ pub(crate) fn kubepods_resources(
     control_plane: ControlPlaneCgroup,
 ) -> Resources {
     let mut available = if config.enforce_allocatable { config.unreserved(capacity) } else { capacity };
-    // Two thirds of the default reserve are for the control plane. They still do not count as allocatable.
-    if control_plane == ControlPlaneCgroup::Kubepods && config.reserved.memory_bytes == 0 {
-        available.memory_bytes += (capacity.memory_bytes - available.memory_bytes) / 3 * 2;
+
+    // A control plane that runs as pods needs its part of the reserve inside this cgroup. That part still does
+    // not count as allocatable.
+    let has_default_reserve = config.reserved.memory_bytes == 0;
+    if control_plane == ControlPlaneCgroup::Kubepods && has_default_reserve {
+        let reserve = capacity.memory_bytes - available.memory_bytes;
+        available.memory_bytes += control_plane_share(reserve);
     }
 
     Resources {
         cpu_shares: Some(millicpu_to_shares(available.cpu_millis)),
-        memory_limit: Some(available.memory_bytes).filter(|bytes| *bytes > 0),
-        pids_limit: i64::try_from(pids_of_all_pods(config, pids)).ok().filter(|pids| *pids > 0),
+        memory_limit: (available.memory_bytes > 0).then_some(available.memory_bytes),
+        pids_limit: positive_limit(pids_of_all_pods(config, pids)),
         ..Resources::default()
     }
+}
+
+/// Returns the part of the default memory reserve that is for the control plane: two thirds.
+fn control_plane_share(reserve: i64) -> i64 {
+    reserve / 3 * 2
+}
+
+/// Converts a number of PIDs to a limit. It is 0 on a host that cannot limit PIDs, which gives none.
+fn positive_limit(pids: u64) -> Option<i64> {
+    i64::try_from(pids).ok().filter(|pids| *pids > 0)
 }
 
 /// Returns `limit`, or `None` to keep the cgroup's present limit because it uses too much for the new one. That
@@ -67,13 +81,19 @@ fn default_reserved_pids(pids: u64) -> u64 {
     (pids / 8).clamp(MIN_RESERVED, MAX_RESERVED).min(pids / 2)
 }
 
-/// Returns a pod's PID limit on a host with `pids`, which is 0 if it is unknown. By default, even three replicas that
-/// leak processes leave some to other pods.
+/// Returns a pod's PID limit, if it has one. `pids` is the host's limit, or 0 if that is unknown.
 pub(crate) fn pod_pids_limit(config: &Config, pids: u64) -> Option<i64> {
-    if config.pod_pids_limit.is_some() || !config.enforce_allocatable {
-        return config.pod_pids_limit.map(i64::from);
+    /// By default a pod gets one of this many shares, so that even three replicas that leak processes leave some
+    /// to other pods.
+    const DEFAULT_SHARES: u64 = 4;
+
+    if let Some(configured) = config.pod_pids_limit {
+        return Some(i64::from(configured));
     }
-    i64::try_from(pids_of_all_pods(config, pids) / 4).ok().filter(|share| *share > 0)
+    if !config.enforce_allocatable {
+        return None;
+    }
+    positive_limit(pids_of_all_pods(config, pids) / DEFAULT_SHARES)
 }
 
 /// Returns the resources of a QoS cgroup whose pods request `cpu_millis`. `foreign_shares` are the CPU shares

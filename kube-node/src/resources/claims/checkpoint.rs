@@ -15,8 +15,9 @@ use crate::{Error, Result};
 /// The maximum size of the checkpoint file in bytes.
 const MAX_CHECKPOINT_BYTES: usize = 16 << 20;
 const KIND: &str = "DRACheckpoint";
-/// The checkpoint versions that can be read. The first is the one that is written.
-const VERSIONS: [&str; 2] = ["checkpoint.dra.kubelet.k8s.io/v1", "checkpoint.dra.kubelet.k8s.io/v0"];
+/// The checkpoint version that is written.
+const CURRENT_VERSION: &str = "checkpoint.dra.kubelet.k8s.io/v1";
+const READABLE_VERSIONS: [&str; 2] = [CURRENT_VERSION, "checkpoint.dra.kubelet.k8s.io/v0"];
 
 /// A ResourceClaim that is prepared or about to be prepared on this node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -129,7 +130,7 @@ fn decode(text: &[u8]) -> Result<Vec<ClaimInfo>, DecodeError> {
     }
 
     let DraCheckpointData { kind, version, claims } = serde_json::from_str(&file.data)?;
-    if kind != KIND || !VERSIONS.contains(&version.as_str()) {
+    if kind != KIND || !READABLE_VERSIONS.contains(&version.as_str()) {
         return Err(DecodeError::UnknownFormat { version, kind });
     }
     Ok(claims)
@@ -144,7 +145,7 @@ pub(super) fn write<'a>(path: &Path, claims: impl Iterator<Item = &'a ClaimInfo>
 fn encode<'a>(claims: impl Iterator<Item = &'a ClaimInfo>) -> std::io::Result<Vec<u8>> {
     let content = DraCheckpointData {
         kind: KIND.to_owned(),
-        version: VERSIONS[0].to_owned(),
+        version: CURRENT_VERSION.to_owned(),
         claims: claims.cloned().collect(),
     };
     let data = serde_json::to_string(&content)?;

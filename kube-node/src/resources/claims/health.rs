@@ -28,9 +28,27 @@ const MAX_MESSAGE_BYTES: usize = 1024;
 /// The maximum number of devices tracked per driver. The health of further devices is unknown.
 const MAX_DEVICES: usize = 16_384;
 
+/// The `health` of a device in a container's status.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Health {
+    Healthy,
+    Unhealthy,
+    Unknown,
+}
+
+impl Health {
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Healthy => "Healthy",
+            Self::Unhealthy => "Unhealthy",
+            Self::Unknown => "Unknown",
+        }
+    }
+}
+
 #[derive(Debug)]
 struct HealthReport {
-    health: &'static str,
+    health: Health,
     message: String,
     expires: Instant,
 }
@@ -46,11 +64,15 @@ impl HealthReports {
         for device in devices {
             let report = HealthReport::new(&device, now);
             let Some(id) = device.device else { continue };
-            match self.0.get(&id) {
-                Some(old) if old.health == report.health && old.message == report.message => {}
-                None if self.0.len() >= MAX_DEVICES => continue,
-                _ => has_changed = true,
+            let old = self.0.get(&id);
+            if old.is_none() && self.0.len() >= MAX_DEVICES {
+                continue;
             }
+
+            // A repeated report only postpones the expiry.
+            let is_repeated =
+                old.is_some_and(|old| old.health == report.health && old.message == report.message);
+            has_changed |= !is_repeated;
             self.0.insert(id, report);
         }
 
@@ -69,9 +91,9 @@ impl HealthReport {
         const ELLIPSIS: &str = "...";
 
         let health = match device.health {
-            DeviceHealth::HEALTHY => "Healthy",
-            DeviceHealth::UNHEALTHY => "Unhealthy",
-            _ => "Unknown",
+            DeviceHealth::HEALTHY => Health::Healthy,
+            DeviceHealth::UNHEALTHY => Health::Unhealthy,
+            _ => Health::Unknown,
         };
 
         let mut message = device.message.clone();
@@ -172,11 +194,14 @@ pub(super) fn resource_health(
     let PreparedDevice { pool_name, device_name, cdi_devices, .. } = device;
     let id = cdi_devices.first().cloned().unwrap_or_else(|| format!("{driver}/{pool_name}/{device_name}"));
     let key = DeviceIdentifier { pool_name: pool_name.clone(), device_name: device_name.clone() };
+
     let reports = watcher.map(|watcher| watcher.reports.lock());
     let report = reports.as_ref().and_then(|reports| reports.0.get(&key));
-    let health = report.map_or("Unknown", |report| report.health);
+    let health = report.map_or(Health::Unknown, |report| report.health).as_str();
     let message = report.map(|report| &report.message).filter(|message| !message.is_empty());
-    // Built from JSON, because the types of Kubernetes 1.35 have no `message`.
+
+    // The application chooses the version of k8s-openapi, whose types for Kubernetes 1.35 have no `message`.
+    // Deserializing works with every version, because it ignores unknown fields.
     serde_json::from_value(json!({"resourceID": id, "health": health, "message": message}))
         .unwrap_or_default()
 }

@@ -22,9 +22,25 @@ const WIPING_DELAY: Duration = Duration::from_secs(30);
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
 
-/// The time at which each disconnected driver's slices are to be deleted, or `None` once they have been.
+/// The deletion of each disconnected driver's slices, by driver name.
 #[derive(Debug, Default)]
-struct ResourceSliceDeletionSchedule(BTreeMap<String, Option<Instant>>);
+struct ResourceSliceDeletionSchedule(BTreeMap<String, Deletion>);
+
+#[derive(Debug, Clone, Copy)]
+enum Deletion {
+    DueAt(Instant),
+    /// The entry stays while the driver is disconnected, so that the deletion is not scheduled again.
+    Started,
+}
+
+impl Deletion {
+    fn deadline(self) -> Option<Instant> {
+        match self {
+            Self::DueAt(deadline) => Some(deadline),
+            Self::Started => None,
+        }
+    }
+}
 
 impl ResourceSliceDeletionSchedule {
     /// Returns the drivers whose slices are due for deletion, and the next deadline.
@@ -37,18 +53,18 @@ impl ResourceSliceDeletionSchedule {
         self.0.retain(|name, _| connected.get(name) == Some(&false));
         for (name, is_connected) in connected {
             if !is_connected {
-                self.0.entry(name.clone()).or_insert(Some(now + WIPING_DELAY));
+                self.0.entry(name.clone()).or_insert(Deletion::DueAt(now + WIPING_DELAY));
             }
         }
 
         let mut due = Vec::new();
-        for (name, deadline) in &mut self.0 {
-            if deadline.is_some_and(|at| at <= now) {
-                *deadline = None;
+        for (name, deletion) in &mut self.0 {
+            if deletion.deadline().is_some_and(|at| at <= now) {
+                *deletion = Deletion::Started;
                 due.push(name.clone());
             }
         }
-        let next_deadline = self.0.values().flatten().min().copied();
+        let next_deadline = self.0.values().copied().filter_map(Deletion::deadline).min();
         (due, next_deadline)
     }
 }

@@ -293,8 +293,14 @@ impl DeviceWatch {
         let resource = &self.resource;
         match plugin.list_and_watch().await {
             Ok(mut lists) => {
-                while let Some(Ok(list)) = lists.next().await {
-                    self.update(|entry| entry.devices = devices_from_list(list));
+                while let Some(received) = lists.next().await {
+                    match received {
+                        Ok(list) => self.update(|entry| entry.devices = devices_from_list(list)),
+                        Err(status) => {
+                            tracing::debug!(resource, %status, "a device plugin's ListAndWatch stream failed");
+                            break;
+                        }
+                    }
                 }
             }
             Err(error) => {

@@ -53,6 +53,7 @@ fn units(state: &DeviceManagerState, uid: &str, resource: &str) -> Units {
 
     let mut units = Units::default();
     for (id, device) in &entry.devices {
+        // A pod keeps the devices that it has, so its CPUs and memory must be aligned with exactly those.
         let is_free = match owner_by_id.get(id.as_str()) {
             Some(owner) => *owner == uid,
             None => device.is_healthy && !has_own,
@@ -74,12 +75,18 @@ pub(super) fn align(
     size: usize,
 ) -> BTreeSet<String> {
     let Some(affinity) = affinity else { return reusable.clone() };
-    let aligned =
-        free.iter().filter(|(id, device)| reusable.contains(*id) || device.nodes().intersects(affinity));
-    let aligned: BTreeSet<String> = aligned.map(|(id, _)| id.clone()).collect();
+    let aligned: BTreeSet<String> = free
+        .iter()
+        .filter(|(id, device)| reusable.contains(*id) || device.nodes().intersects(affinity))
+        .map(|(id, _)| id.clone())
+        .collect();
+
+    // If the aligned devices are too few, the container gets all of them, and the rest from any NUMA node.
     if aligned.len() < size {
         return aligned;
     }
+
+    // Otherwise the choice is among the aligned devices, and only the reusable ones take precedence.
     free.retain(|id, _| aligned.contains(id));
     reusable.clone()
 }

@@ -21,12 +21,17 @@ impl ScriptEntry {
     /// Returns whether this script is meant for the pod's regular containers, and would only keep the given
     /// init container from finishing.
     fn would_block_init(&self, container: &ContainerStatus) -> bool {
-        let is_shared = match container.annotations.get(CONTAINER_ROLE).map(String::as_str) {
+        let runs_forever = self.script.run_for.is_none();
+        if !runs_forever || self.selector.has_container() {
+            return false;
+        }
+
+        // An image singles out an init container only if no regular container of the pod has it too.
+        match container.annotations.get(CONTAINER_ROLE).map(String::as_str) {
             Some(ROLE_INIT) => !self.selector.has_image(),
             Some(ROLE_INIT_WITH_APP_IMAGE) => true,
             _ => false,
-        };
-        is_shared && self.script.run_for.is_none() && !self.selector.has_container()
+        }
     }
 }
 
@@ -40,12 +45,20 @@ impl ScriptTable {
         self.0.push(ScriptEntry { selector, script, has_applied: false });
     }
 
+    /// Returns the script that selects a container, or else the default for its role.
     pub(super) fn for_container(&mut self, container: &ContainerStatus, pod: &SandboxStatus) -> Script {
-        let run_for = container.annotations.contains_key(CONTAINER_ROLE).then_some(DEFAULT_RUN_TIME);
-        self.apply(|entry| entry.selector.matches(container, pod) && !entry.would_block_init(container))
-            .unwrap_or(Script { run_for, ..Script::default() })
+        let selected =
+            self.apply(|entry| entry.selector.matches(container, pod) && !entry.would_block_init(container));
+        if let Some(script) = selected {
+            return script;
+        }
+
+        // The kubelet gives a role only to init containers and to the containers of a Job.
+        let is_expected_to_exit = container.annotations.contains_key(CONTAINER_ROLE);
+        Script { run_for: is_expected_to_exit.then_some(DEFAULT_RUN_TIME), ..Script::default() }
     }
 
+    /// Returns the message with which a pull of `image` is scripted to fail.
     pub(super) fn pull_error(&mut self, image: &str) -> Option<String> {
         self.apply(|entry| entry.selector.depends_only_on_image() && entry.selector.matches_image(image))?
             .pull_error

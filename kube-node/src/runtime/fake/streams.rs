@@ -8,6 +8,11 @@ use super::session;
 use crate::seam::{ContainerId, DuplexStream, ExecRequest, ExecSession, RuntimeStreams, SandboxId};
 use crate::{Error, Result};
 
+/// The one port on which a simulated pod does not listen.
+const CLOSED_PORT: u16 = 1;
+/// The number of bytes that a forwarded connection buffers before writes block.
+const FORWARD_BUFFER_BYTES: usize = 16 * 1024;
+
 #[async_trait]
 impl RuntimeStreams for FakeRuntime {
     async fn exec(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {
@@ -17,17 +22,19 @@ impl RuntimeStreams for FakeRuntime {
             state.script_of(id)
         };
 
-        let Some(timeout) = request.timeout else {
-            let command = script.has_command(&request.command).then(|| script.command(&request.command));
-            return Ok(session::open(&request, |process| process.run(command)));
-        };
-
-        // A probe needs no task and no pipes, which matters with thousands of simulated pods.
-        let command = script.command(&request.command);
-        match tokio::time::timeout(timeout, tokio::time::sleep(command.takes)).await {
-            Ok(()) => Ok(command.output.into()),
-            Err(_) => Err(Error::Deadline(format!("command {:?} in container {id}", request.command))),
+        // A request with a timeout, such as a probe's, is answered with its complete output. That needs no task
+        // and no pipes, which matters with thousands of simulated pods.
+        if let Some(timeout) = request.timeout {
+            let command = script.command(&request.command);
+            return match tokio::time::timeout(timeout, tokio::time::sleep(command.takes)).await {
+                Ok(()) => Ok(command.output.into()),
+                Err(_) => Err(Error::Deadline(format!("command {:?} in container {id}", request.command))),
+            };
         }
+
+        let is_scripted = script.has_command(&request.command);
+        let command = if is_scripted { Some(script.command(&request.command)) } else { None };
+        Ok(session::open(&request, |process| process.run(command)))
     }
 
     async fn attach(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {
@@ -40,10 +47,11 @@ impl RuntimeStreams for FakeRuntime {
         if !self.state.lock().sandboxes.contains_key(sandbox) {
             return Err(Error::not_found("sandbox", &sandbox.0));
         }
-        if port == 1 {
+        if port == CLOSED_PORT {
             return Err(Error::Failed("connection refused".to_owned()));
         }
-        let (client, server) = tokio::io::duplex(16 * 1024);
+
+        let (client, server) = tokio::io::duplex(FORWARD_BUFFER_BYTES);
         tokio::spawn(async move {
             let (mut read, mut write) = tokio::io::split(server);
             // An in-memory stream fails only when the client has dropped its end.
@@ -67,7 +75,13 @@ impl RuntimeStreams for FakeRuntime {
             let mut state = self.state.lock();
             (state.running(id)?.status.clone(), state.script_of(id))
         };
-        if script.logs.is_empty() { Ok(()) } else { self.write_logs(&status, &[]) }
+
+        // Only a container with scripted log lines has a log file.
+        if script.logs.is_empty() {
+            return Ok(());
+        }
+        // Writing no lines creates the file again.
+        self.write_logs(&status, &[])
     }
 }
 

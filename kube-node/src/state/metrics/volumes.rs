@@ -13,8 +13,6 @@ use crate::pod::uid::PodUid;
 
 /// Upstream's bucket bounds, in seconds.
 const BUCKETS: &[f64] = &[0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 15.0, 25.0, 50.0, 120.0, 300.0, 600.0];
-const SUCCESS: &str = "success";
-const FAILURE: &str = "fail-unknown";
 
 /// The volume metrics of one kubelet. Clones share the same metrics.
 #[derive(Clone, Debug, Default)]
@@ -32,7 +30,23 @@ struct VolumeMetricsState {
 struct OperationLabels {
     operation: &'static str,
     plugin: &'static str,
-    status: &'static str,
+    status: OperationStatus,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum OperationStatus {
+    Failure,
+    Success,
+}
+
+impl OperationStatus {
+    /// Returns the value of the `status` label.
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Failure => "fail-unknown",
+            Self::Success => "success",
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -108,7 +122,7 @@ impl VolumeMetricsState {
         started: Instant,
         result: &Result<T, E>,
     ) {
-        let status = if result.is_ok() { SUCCESS } else { FAILURE };
+        let status = if result.is_ok() { OperationStatus::Success } else { OperationStatus::Failure };
         self.operations
             .entry(OperationLabels { operation, plugin, status })
             .or_insert_with(|| Histogram::new(BUCKETS))
@@ -124,11 +138,12 @@ impl VolumeMetricsState {
         );
         for (OperationLabels { operation, plugin, status }, durations) in &self.operations {
             let labels = [("operation_name", *operation), ("volume_plugin", *plugin)];
-            text.histogram(&[labels, [("migrated", "false"), ("status", *status)]].concat(), durations);
+            let histogram_labels = [labels, [("migrated", "false"), ("status", status.as_str())]].concat();
+            text.histogram(&histogram_labels, durations);
 
             // An operation that has never failed still gets a series, at 0.
             let failures = errors.entry(labels).or_default();
-            if *status == FAILURE {
+            if *status == OperationStatus::Failure {
                 *failures += durations.count();
             }
         }

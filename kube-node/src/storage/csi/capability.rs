@@ -63,8 +63,11 @@ pub(super) fn error_from_status(status: &Status) -> Error {
     let text = format!("rpc error: code = {:?} desc = {}", status.code(), status.message());
     // A gRPC status with a source error comes from a broken connection on the client side, not from the CSI driver.
     let is_transport = std::error::Error::source(status).is_some();
+    if is_transport {
+        return Error::Unavailable { what: "CSI driver", reason: text };
+    }
+
     match status.code() {
-        _ if is_transport => Error::Unavailable { what: "CSI driver", reason: text },
         Code::Cancelled
         | Code::DeadlineExceeded
         | Code::Unavailable

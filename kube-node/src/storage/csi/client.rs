@@ -28,8 +28,14 @@ pub struct CsiPlugin {
     socket: PathBuf,
     name: String,
     capabilities: Vec<NodeCapability>,
-    /// The kubelet's root directory, and the path under which the driver sees it.
-    root_alias: Option<(PathBuf, PathBuf)>,
+    root_alias: Option<RootAlias>,
+}
+
+/// The two paths of the kubelet's root directory, for a driver that sees it under another path.
+#[derive(Debug, Clone)]
+struct RootAlias {
+    kubelet_side: PathBuf,
+    driver_side: PathBuf,
 }
 
 impl CsiPlugin {
@@ -62,19 +68,22 @@ impl CsiPlugin {
     /// the path from its manifest, which may be a bind mount of `root`; its socket path reveals that alias.
     pub(crate) fn with_root_alias(self, root: &Path) -> Self {
         let alias = self.socket.ancestors().find(|dir| is_same_file(dir, root)).filter(|dir| *dir != root);
-        Self { root_alias: alias.map(|alias| (root.to_owned(), alias.to_owned())), ..self }
+        let root_alias =
+            alias.map(|alias| RootAlias { kubelet_side: root.to_owned(), driver_side: alias.to_owned() });
+        Self { root_alias, ..self }
     }
 
     /// Translates a path of the kubelet to the one under which the driver sees it.
     fn driver_path(&self, path: &Path) -> String {
-        if let Some((root, alias)) = &self.root_alias
-            && let Ok(relative) = path.strip_prefix(root)
+        if let Some(alias) = &self.root_alias
+            && let Ok(relative) = path.strip_prefix(&alias.kubelet_side)
         {
-            return alias.join(relative).to_string_lossy().into_owned();
+            return alias.driver_side.join(relative).to_string_lossy().into_owned();
         }
         path.to_string_lossy().into_owned()
     }
 
+    /// Returns the `staging_target_path` of a request, which is left empty for a driver that does not stage.
     fn staging_path(&self, path: &Path) -> String {
         if self.has_capability(NodeCapability::StageUnstageVolume) {
             self.driver_path(path)

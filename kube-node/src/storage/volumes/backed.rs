@@ -69,6 +69,11 @@ impl VolumeSetupContext<'_> {
         self.dirs.volume(plugin, self.pv_dir_name.as_deref().unwrap_or(self.name))
     }
 
+    /// Returns whether the directory of a PV is named after the pod's volume, as in earlier releases.
+    fn has_legacy_layout(&self) -> bool {
+        self.pv_dir_name.is_none()
+    }
+
     /// Names the volume's directory after its PV, unless the pod has the layout of an earlier release.
     async fn named_after(self, volume: &Volume, bound: &BoundClaim) -> Result<Self> {
         let name = dir_names::for_claim(self.pod, volume, &bound.name);
@@ -312,19 +317,9 @@ async fn apply_host_path_options(
         )));
     }
 
-    let read_only = if access.last() == Some(&"ro") {
-        // A pod that started with write access has no marker, and keeps that access.
-        let marker = pod_volume.dirs.root().join("read-only-volumes").join(pod_volume.name);
-        blocking(move || {
-            if is_new {
-                create_kubelet_dir(&marker).map_err(io("create", &marker))?;
-            }
-            Ok(marker.exists())
-        })
-        .await?
-    } else {
-        false
-    };
+    // As with `mount`, the last of `ro` and `rw` wins.
+    let requests_read_only = access.last() == Some(&"ro");
+    let read_only = if requests_read_only { enforce_read_only(&pod_volume).await? } else { false };
 
     let mut setup = pod_volume.with_read_only(Some(read_only)).setup_at(path);
     if is_new && !ignored.is_empty() {
@@ -337,6 +332,20 @@ async fn apply_host_path_options(
     Ok(setup)
 }
 
+/// Marks a new pod's volume as read-only on disk, and returns whether the volume has that marker. A pod that
+/// started with write access has none, and keeps that access.
+async fn enforce_read_only(pod_volume: &VolumeSetupContext<'_>) -> Result<bool> {
+    let is_new = pod_volume.is_new;
+    let marker = pod_volume.dirs.root().join("read-only-volumes").join(pod_volume.name);
+    blocking(move || {
+        if is_new {
+            create_kubelet_dir(&marker).map_err(io("create", &marker))?;
+        }
+        Ok(marker.exists())
+    })
+    .await
+}
+
 /// Sets up a `local` PersistentVolume that is a directory.
 async fn mount_local_dir(
     pod_volume: VolumeSetupContext<'_>,
@@ -347,22 +356,29 @@ async fn mount_local_dir(
     let group = pod_volume.group();
     let source = path.clone();
     pod_volume.change_ownership(move || host::prepare_local_dir(&source, &dirs, group)).await?;
+
+    // The volume's directory under the pod's shows backup tools and other pods that the volume is in use.
     let source = path.clone();
     let dir = pod_volume.dir(host::LOCAL_PLUGIN);
-    let target = match (&pod_volume.pv_dir_name, options) {
-        (Some(_), [_, ..]) => dir,
-        (Some(_), []) => blocking(move || host::bind_local_dir(&source, &dir).map(|()| source)).await?,
-        // Earlier releases put a symlink at the volume's directory, and mounted elsewhere.
-        (None, _) => {
-            blocking(move || host::ensure_symlink(&source, &dir)).await?;
-            let mount_point = pod_volume.dirs.legacy_mounts().join(pod_volume.name);
-            if options.is_empty() { path.clone() } else { mount_point }
-        }
-    };
-    if !options.is_empty() {
-        filesystem::mount(path.as_os_str(), &target, "none", &with_option(options, "bind")).await?;
+    if pod_volume.has_legacy_layout() {
+        blocking(move || host::ensure_symlink(&source, &dir)).await?;
+    } else if options.is_empty() {
+        blocking(move || host::bind_local_dir(&source, &dir)).await?;
     }
-    Ok(pod_volume.setup_at(target).relabelled())
+
+    // Containers use the PV's directory itself, unless mount options require a mount in between.
+    if options.is_empty() {
+        return Ok(pod_volume.setup_at(path).relabelled());
+    }
+
+    // In the layout of earlier releases, the symlink takes the place of the mount point.
+    let mount_point = if pod_volume.has_legacy_layout() {
+        pod_volume.dirs.legacy_mounts().join(pod_volume.name)
+    } else {
+        pod_volume.dir(host::LOCAL_PLUGIN)
+    };
+    filesystem::mount(path.as_os_str(), &mount_point, "none", &with_option(options, "bind")).await?;
+    Ok(pod_volume.setup_at(mount_point).relabelled())
 }
 
 /// Mounts an NFS export. As upstream, `fsGroup` is not applied.

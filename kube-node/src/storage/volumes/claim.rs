@@ -42,19 +42,29 @@ pub(super) struct BoundClaim {
 impl BoundClaim {
     /// Returns the PVC as fetched, unless it no longer leads to the PV that the pod has mounted.
     pub(super) async fn resolve(dirs: &PodDirs, name: &str, fetched: Result<Self>) -> Result<Self> {
-        match (Self::mounted(dirs, name).await?, fetched) {
-            (Some(mounted), Ok(fetched)) if mounted.name == fetched.name => Ok(fetched),
-            (Some(mounted), _) => Ok(mounted),
-            (None, fetched) => fetched,
-        }
+        let Some(mounted) = Self::mounted(dirs, name).await? else { return fetched };
+
+        // A pod keeps the PV that it has mounted, even if the PVC cannot be fetched or is bound to another.
+        let is_same_volume = fetched.as_ref().is_ok_and(|fetched| fetched.name == mounted.name);
+        if is_same_volume { fetched } else { Ok(mounted) }
     }
 
     /// Reads the record of a PVC that the pod has mounted. An unreadable record counts as none, because a mount
     /// does not depend on it: the PVC as fetched is used then.
     async fn mounted(dirs: &PodDirs, name: &str) -> Result<Option<Self>> {
         let path = Self::record_path(dirs, name);
-        let text = blocking(move || Ok(std::fs::read(path).unwrap_or_default())).await?;
-        Ok(serde_json::from_slice(&text).ok())
+        match blocking(move || Ok(Self::read_record(&path))).await? {
+            Ok(record) => Ok(Some(record)),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            Err(error) => {
+                tracing::debug!(claim = name, %error, "ignoring the unreadable record of a mounted PVC");
+                Ok(None)
+            }
+        }
+    }
+
+    fn read_record(path: &Path) -> std::io::Result<Self> {
+        Ok(serde_json::from_slice(&std::fs::read(path)?)?)
     }
 
     /// Records a mounted PVC in the pod's directory, and returns whether it is new there.
@@ -166,8 +176,11 @@ pub(crate) fn writes_to_claim(pod: &Pod, claim: &str) -> bool {
 /// Returns the name of the PV that a pod has mounted for a PVC, if that is recorded.
 pub(crate) async fn mounted_volume(dirs: &PodDirs, claim: &str) -> Option<String> {
     match BoundClaim::mounted(dirs, claim).await {
-        Ok(Some(bound)) => Some(bound.name),
-        Ok(None) | Err(_) => None,
+        Ok(record) => record.map(|bound| bound.name),
+        Err(error) => {
+            tracing::debug!(claim, %error, "failed to look up the PV that a pod has mounted");
+            None
+        }
     }
 }
 

@@ -40,7 +40,7 @@ impl VolumeManager {
         let attachment = match attachment {
             // A built-in storage plugin may have no VolumeAttachment, because the embedding application can
             // attach volumes in its own way.
-            Err(kube::Error::Api(status)) if status.code == 404 && csi_volume.driver.socket.is_none() => {
+            Err(kube::Error::Api(status)) if status.code == 404 && csi_volume.driver.is_built_in() => {
                 return Ok(BTreeMap::new());
             }
             found => found?,

@@ -17,6 +17,11 @@ use crate::{
     host::{blocking::blocking, files::readable_entries},
 };
 
+/// The mode bit of a directory that several users share, such as `/tmp`.
+const STICKY_BIT: u32 = 0o1000;
+const GROUP_AND_OTHER_BITS: u32 = 0o077;
+const OWNER_ONLY_MODE: u32 = 0o700;
+
 /// The entries of a root directory that nothing but a kubelet uses.
 const ROOT_ENTRIES: [&str; 10] = [
     "pods",
@@ -130,10 +135,11 @@ fn restrict_dir(path: &Path) -> Result<()> {
         Err(error) => return Err(during("look at", path)(error)),
     };
 
-    let is_sticky = mode & 0o1000 != 0;
-    let is_open_to_others = mode & 0o077 != 0;
+    let is_sticky = mode & STICKY_BIT != 0;
+    let is_open_to_others = mode & GROUP_AND_OTHER_BITS != 0;
     if is_open_to_others && !is_sticky {
-        std::fs::set_permissions(path, Permissions::from_mode(0o700)).map_err(during("close", path))?;
+        std::fs::set_permissions(path, Permissions::from_mode(OWNER_ONLY_MODE))
+            .map_err(during("close", path))?;
     }
     Ok(())
 }

@@ -92,7 +92,8 @@ impl CsiVolumeManager {
     }
 
     /// Records that a pod uses a volume. From then on the volume is in the Node's `volumesInUse` and is not
-    /// unstaged. Returns the SELinux label to mount it with, which is the recorded one if the pod has it already.
+    /// unstaged. Returns the SELinux label to mount it with, which is the recorded one if the pod has it already,
+    /// and empty for none. The inner error means that the volume has another label, and nothing was recorded.
     pub(super) async fn reserve(
         &self,
         vol_data: &CsiVolumeData,
@@ -158,7 +159,7 @@ impl CsiVolumeManager {
 
         let result = driver.plugin.stage(request).await;
         self.stage_backoff.record(driver, target, request, &result);
-        if result.is_ok() && driver.socket.is_some() {
+        if result.is_ok() && !driver.is_built_in() {
             self.staging_paths.lock().insert(request.staging_path.clone(), instance);
         }
 
@@ -227,9 +228,8 @@ impl CsiVolumeManager {
         self.publish_backoff.forget(&target);
         self.expand_backoff.forget(&target);
 
-        let is_in_process =
-            self.plugins.get(&vol_data.driver_name).is_ok_and(|driver| driver.socket.is_none());
-        let may_leave_files = is_in_process || vol_data.is_inline();
+        let is_built_in = self.plugins.get(&vol_data.driver_name).is_ok_and(|driver| driver.is_built_in());
+        let may_leave_files = is_built_in || vol_data.is_inline();
         let volume = VolumeRef { id: vol_data.volume_handle, ..VolumeRef::default() };
         let result = self.call_unpublish(&vol_data.driver_name, &volume, &target).await;
 
@@ -252,8 +252,9 @@ impl CsiVolumeManager {
             CsiVolumeData::remove(&dir)
         })
         .await;
-        if released.is_ok() {
-            self.trigger_unstage();
+        match released {
+            Ok(()) => self.trigger_unstage(),
+            Err(error) => tracing::debug!(%error, "failed to release an unpublished volume early"),
         }
         Ok(())
     }
@@ -377,8 +378,8 @@ async fn set_published(target: &Path, state: Published) -> Result<bool> {
 
 /// In CSI, a final error (unlike a timeout) means that nothing was staged or published.
 fn had_no_effect(driver: &StorageDriver, result: &Result<()>) -> bool {
-    driver.socket.is_some()
-        && matches!(result, Err(Error::Failed(_) | Error::Invalid(_) | Error::Conflict(_)))
+    let is_final_error = matches!(result, Err(Error::Failed(_) | Error::Invalid(_) | Error::Conflict(_)));
+    is_final_error && !driver.is_built_in()
 }
 
 /// Returns the SELinux label for the pod whose record of a volume belongs in `volume_dir`. All mounts of a

@@ -151,6 +151,25 @@ impl MountedVolumes {
     }
 }
 
+/// Orders the results of a pod's volumes by their consequence for the pod, the gravest first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum ErrorPrecedence {
+    RejectsPod,
+    RetriedLate,
+    /// The volume is set up, or its error is retried soon.
+    Ordinary,
+}
+
+impl ErrorPrecedence {
+    fn of(result: &Result<VolumeSetupResult, MountError>) -> Self {
+        match result {
+            Err(MountError::AttachmentLimit(_)) => Self::RejectsPod,
+            Err(MountError::TooLarge(_)) => Self::RetriedLate,
+            _ => Self::Ordinary,
+        }
+    }
+}
+
 /// Sets up and tears down pod volumes. All methods are idempotent, so mounting again updates the contents.
 pub(crate) struct VolumeManager {
     pub(super) client: Client,
@@ -298,13 +317,9 @@ impl VolumeManager {
             .map(|volume| self.metrics.mount(&uid, volume, Box::pin(self.mount_one(&context, volume))));
         let results = futures::future::join_all(mounts).await;
 
-        // An error that fails the pod takes precedence over those that are retried, and a late retry over an early one.
+        // Only the first error is returned, so the one with the gravest consequence must come first.
         let mut setups: Vec<_> = results.into_iter().zip(&volumes).collect();
-        setups.sort_by_key(|(setup, _)| match setup {
-            Err(MountError::AttachmentLimit(_)) => 0,
-            Err(MountError::TooLarge(_)) => 1,
-            _ => 2,
-        });
+        setups.sort_by_key(|(setup, _)| ErrorPrecedence::of(setup));
 
         let mut mounted = MountedVolumes { users, ..MountedVolumes::default() };
         for (setup, volume) in setups {

@@ -246,7 +246,10 @@ fn expand_all(text: &str, envs: &[(String, String)]) -> Result<String> {
 
 fn hosts_mount(pod: &Pod, dirs: &PodDirs, inputs: HostsFileInputs<'_>) -> Result<Mount> {
     let text = if host_network(pod) {
-        let node_hosts = std::fs::read_to_string("/etc/hosts").unwrap_or_default();
+        let node_hosts = std::fs::read_to_string("/etc/hosts").unwrap_or_else(|error| {
+            tracing::debug!(%error, "failed to read the node's /etc/hosts, so the pod gets none of its entries");
+            String::new()
+        });
         let spec = spec_of(pod);
         hosts::host_network_hosts_file(&node_hosts, spec.host_aliases.as_deref().unwrap_or_default())
     } else {

@@ -28,6 +28,13 @@ pub(super) struct StorageDriver {
     pub(super) limit: Option<Arc<VolumeLimitUpdater>>,
 }
 
+impl StorageDriver {
+    /// Returns whether the plugin runs in this process, as opposed to a CSI driver that has registered.
+    pub(super) fn is_built_in(&self) -> bool {
+        self.socket.is_none()
+    }
+}
+
 /// The storage plugins by name. Clones share their state.
 #[derive(Clone, Default)]
 pub(crate) struct StoragePlugins(watch::Sender<BTreeMap<String, StorageDriver>>);
@@ -97,7 +104,7 @@ impl PluginHandler for CsiRegistrationHandler {
         if !is_valid_driver_name(name) {
             return Err(Error::Invalid(format!("{name:?} is not a valid CSI driver name")));
         }
-        if self.plugins.get(name).is_ok_and(|existing| existing.socket.is_none()) {
+        if self.plugins.get(name).is_ok_and(|existing| existing.is_built_in()) {
             return Err(Error::Conflict(format!("driver {name} is built into this kubelet")));
         }
 

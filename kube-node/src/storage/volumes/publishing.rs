@@ -119,7 +119,7 @@ impl VolumeManager {
             driver => driver?,
         };
         let spec = Api::<CSIDriver>::all(self.client.clone()).get_opt(&source.driver).await?;
-        let policy = CsiDriverPolicy::new(spec.map(|driver| driver.spec), driver.socket.is_none());
+        let policy = CsiDriverPolicy::new(spec.map(|driver| driver.spec), driver.is_built_in());
         let vol_data = CsiVolumeData::new(&source.driver, &source.volume_handle, bound.is_none());
         let csi_volume = CsiPodVolume { pod_volume, source, bound, vol_data, driver, policy };
 

@@ -81,7 +81,8 @@ pub(super) async fn ensure_image(
         return Err(ContainerStartError::new(StartFailureReason::ImageNeverPull, message));
     }
 
-    pull(snapshot, container, &name).await.map_err(|error| ContainerStartError { is_absent, ..error })
+    let pulled = pull(snapshot, container, &name).await;
+    if is_absent { pulled.map_err(ContainerStartError::with_absent_image) } else { pulled }
 }
 
 /// Returns `Always` for `latest` and untagged images, and `IfNotPresent` otherwise. The API server normally
