@@ -34,8 +34,21 @@ pub(crate) fn find_service(namespace: &str, name: &str) -> ServiceWithSlices {
     ServiceWithSlices { service: Some(from_json(service)), slices: vec![from_json(slice)] }
 }
 
+/// Builds routes through the public constructor.
+pub(crate) fn routes_with(
+    ingresses: &[Arc<Ingress>],
+    classes: &[Arc<k8s_openapi::api::networking::v1::IngressClass>],
+    config: &Config,
+    find: fn(&str, &str) -> ServiceWithSlices,
+) -> Routes {
+    Routes::new(ingresses, classes, config, &|namespace, name| {
+        let found = find(namespace, name);
+        (found.service, found.slices)
+    })
+}
+
 fn routes(ingresses: &[Arc<Ingress>]) -> Routes {
-    Routes::new(ingresses, &[], &Config { classless: true, ..Config::default() }, &find_service)
+    routes_with(ingresses, &[], &Config { classless: true, ..Config::default() }, find_service)
 }
 
 #[track_caller]
@@ -107,7 +120,7 @@ fn ingress_class_selects_served_ingresses() {
         let old = old.map(|old| [("kubernetes.io/ingress.class".to_owned(), old.to_owned())].into());
         one.metadata.annotations = old;
         let config = Config { classless, ..Config::default() };
-        Routes::new(&[Arc::new(one)], &classes, &config, &find_service).find("a", "/").is_some()
+        routes_with(&[Arc::new(one)], &classes, &config, find_service).find("a", "/").is_some()
     };
     assert!(
         served(Some("ours"), None, false) && served(None, Some("ours"), false) && served(None, None, true)

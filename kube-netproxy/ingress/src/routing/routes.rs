@@ -12,6 +12,8 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 
 use super::ownership::{AliasKind, HostAlias, HostOwners, MergedIngressNamespaces, NamespaceRouteSet};
@@ -121,6 +123,8 @@ impl PathRoute {
     }
 }
 
+type ServiceAndSlices = (Option<Arc<Service>>, Vec<Arc<EndpointSlice>>);
+
 impl Routes {
     /// Builds the routes of the Ingresses whose class is served. `find` looks up a Service and its EndpointSlices,
     /// by namespace and name.
@@ -129,10 +133,14 @@ impl Routes {
         ingresses: &[Arc<Ingress>],
         classes: &[Arc<IngressClass>],
         config: &Config,
-        find: &dyn Fn(&str, &str) -> ServiceWithSlices,
+        find: &dyn Fn(&str, &str) -> ServiceAndSlices,
     ) -> Self {
         let served = served_ingresses(ingresses, classes, config);
-        let (routes, _problems) = Self::build(&served, find, &|_, _| None);
+        let find_service = |namespace: &str, name: &str| {
+            let (service, slices) = find(namespace, name);
+            ServiceWithSlices { service, slices }
+        };
+        let (routes, _problems) = Self::build(&served, &find_service, &|_, _| None);
         routes
     }
 

@@ -22,7 +22,9 @@ pub(super) fn call_on_string<'d>(function: BuiltinFunction, text: &str) -> Funct
         BuiltinFunction::Url => match Url::parse(text) {
             Ok(url) => Value::Url(Arc::new(url)),
             Err(error) => {
-                return Err(Failure::Error(format!("URL parse error during conversion from string: {error}")));
+                return Err(Failure::Error(format!(
+                    "URL parse error during conversion from string: {error}"
+                )));
             }
         },
         BuiltinFunction::IsUrl => Value::Bool(Url::validate_request_uri(text).is_ok()),
