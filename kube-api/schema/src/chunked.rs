@@ -8,6 +8,10 @@ pub use crate::list_item::ChunkedListItem;
 
 /// The size of one response chunk, in bytes. A client that stops reading leaves only a few chunks buffered.
 pub const CHUNK_SIZE: usize = 16 * 1024;
+/// The size from which an item becomes a chunk of its own rather than being copied into the buffer.
+const LARGE_ITEM_BYTES: usize = CHUNK_SIZE / 2;
+/// The end of a JSON list, which closes the array of items and the object.
+const JSON_TAIL: &[u8] = b"]}\n";
 
 /// An iterator over the byte chunks of a list: a head, the items with separators, and a tail.
 #[derive(Debug)]
@@ -19,6 +23,7 @@ pub struct ChunkedList<I> {
     large_item: Option<Bytes>,
     is_first: bool,
     separator: &'static [u8],
+    /// The bytes after the last item; `None` once they are written, which ends the list.
     tail: Option<Bytes>,
 }
 
@@ -29,7 +34,7 @@ impl<I: Iterator<Item: ChunkedListItem>> ChunkedList<I> {
         // Reopen the object by dropping its closing brace, which the tail brings back.
         head.truncate(head.len().saturating_sub(1));
         head.extend(format!(",\"{name}\":[").bytes());
-        Self::with_separator(head, b",", items, Bytes::from_static(b"]}\n"))
+        Self::with_separator(head, b",", items, Bytes::from_static(JSON_TAIL))
     }
 
     /// Creates a list that emits `head`, the items joined by `separator`, and `tail`.
@@ -68,18 +73,21 @@ impl<I: Iterator<Item: ChunkedListItem>> Iterator for ChunkedList<I> {
             }
             self.is_first = false;
 
-            if item.length() >= CHUNK_SIZE / 2 {
+            if item.length() >= LARGE_ITEM_BYTES {
                 self.large_item = Some(item.split(&mut self.buffer));
                 break;
             }
-            // Leave three bytes in the chunk for the list's closing `]}` and newline.
-            if self.buffer.len() + item.length() + 3 > CHUNK_SIZE {
+
+            // Any item may be the last, so the chunk keeps room for the tail.
+            if self.buffer.len() + item.length() + JSON_TAIL.len() > CHUNK_SIZE {
                 let mut next = Vec::with_capacity(CHUNK_SIZE);
                 item.write(&mut next);
                 return Some(std::mem::replace(&mut self.buffer, next).into());
             }
             item.write(&mut self.buffer);
         }
+
+        // The buffered bytes precede a large item. With neither of them left, the list has ended.
         let chunk = std::mem::take(&mut self.buffer);
         if chunk.is_empty() { self.large_item.take() } else { Some(chunk.into()) }
     }

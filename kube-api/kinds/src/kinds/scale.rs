@@ -49,7 +49,9 @@ pub fn to_scale(kind: &Kind, object: &Value) -> Value {
 
     let paths = &kind.scale;
     let selector = match paths.selector.as_deref() {
+        // Built-in kinds have a structured `spec.selector` rather than a field with its string form.
         None => selector_string(object),
+        // A CRD without a `labelSelectorPath` has an empty pointer, and its `Scale` has no selector.
         Some("") => String::new(),
         Some(pointer) => text(object, pointer).to_owned(),
     };

@@ -6,7 +6,7 @@ use kube_api_cel::{Failure, Scope, Value as Cel};
 use kube_api_schema::field::{FieldError, FieldErrorKind};
 use serde_json::Value;
 
-use super::rule::CelValidationRule;
+use super::rule::{CelValidationRule, ViolationReason};
 use super::{CelRuleEnvironments, CelRuleNode};
 
 /// The runtime cost budget for all rules of one object, as upstream.
@@ -130,6 +130,9 @@ impl CelRuleEvaluator<'_> {
                 Ok(_) => {
                     let detail = self.message(rule, &mut scope);
                     let violation = rule_violation(node, rule, path, value.new, detail);
+
+                    // Ratcheting lets an update keep a stored value that is invalid. A transition rule judges
+                    // the update itself, so it applies to unchanged values too.
                     if value.is_unchanged && !rule.is_transition {
                         (self.warn)(violation.to_string());
                     } else {
@@ -215,11 +218,11 @@ fn rule_violation(
         _ => Some(new.clone()),
     };
 
-    match rule.reason.as_str() {
-        "FieldValueForbidden" => error(FieldErrorKind::Forbidden, &path, None, detail),
-        "FieldValueRequired" => error(FieldErrorKind::Required, &path, None, detail),
-        "FieldValueDuplicate" => error(FieldErrorKind::Duplicate, &path, value, ""),
-        _ => error(FieldErrorKind::Invalid, &path, value, detail),
+    match rule.reason {
+        ViolationReason::Forbidden => error(FieldErrorKind::Forbidden, &path, None, detail),
+        ViolationReason::Required => error(FieldErrorKind::Required, &path, None, detail),
+        ViolationReason::Duplicate => error(FieldErrorKind::Duplicate, &path, value, ""),
+        ViolationReason::Invalid => error(FieldErrorKind::Invalid, &path, value, detail),
     }
 }
 

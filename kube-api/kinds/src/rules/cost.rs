@@ -73,13 +73,19 @@ pub(super) fn max_children(schema: &Value) -> Option<u64> {
 }
 
 fn over_budget_message(description: &str, cost: u64, limit: u64) -> String {
+    /// From this factor on, which is just above 100, the message gives no exact number.
+    const MIN_CAPPED_FACTOR: f64 = 100.000_1;
+    /// Smaller factors get more decimals, because they could otherwise be rounded to 1.0.
+    const MIN_ROUNDED_FACTOR: f64 = 1.5;
+
     #[expect(clippy::cast_precision_loss, reason = "the factor is rounded for display")]
     let factor = cost as f64 / limit as f64;
-    let factor = match factor {
-        100.000_1.. => "more than 100x".to_owned(),
-        // A factor close to the limit would be rounded to 1.0.
-        ..1.5 => format!("{factor:.6}x"),
-        _ => format!("{factor:.1}x"),
+    let factor = if factor >= MIN_CAPPED_FACTOR {
+        "more than 100x".to_owned()
+    } else if factor >= MIN_ROUNDED_FACTOR {
+        format!("{factor:.1}x")
+    } else {
+        format!("{factor:.6}x")
     };
 
     let advice = "try simplifying the rule, or adding maxItems, maxProperties, and maxLength where arrays, \

@@ -26,9 +26,30 @@ pub(super) struct CelValidationRule {
     pub(super) optional_old_self: bool,
     pub(super) message: String,
     pub(super) message_program: Option<Program>,
-    pub(super) reason: String,
+    pub(super) reason: ViolationReason,
     /// The field that errors are reported on (`fieldPath`), relative to the rule's schema.
     pub(super) field_path: String,
+}
+
+/// A rule's `reason`: the type of error that a violation is reported as.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum ViolationReason {
+    Duplicate,
+    Forbidden,
+    Invalid,
+    Required,
+}
+
+impl ViolationReason {
+    /// Reads the reason of a validated rule. The default is `FieldValueInvalid`.
+    fn of(rule: &Value) -> Self {
+        match text(rule, "/reason") {
+            "FieldValueDuplicate" => Self::Duplicate,
+            "FieldValueForbidden" => Self::Forbidden,
+            "FieldValueRequired" => Self::Required,
+            _ => Self::Invalid,
+        }
+    }
 }
 
 impl CelValidationRule {
@@ -71,7 +92,7 @@ impl CelValidationRule {
             optional_old_self,
             message: text(rule, "/message").trim().to_owned(),
             message_program,
-            reason: text(rule, "/reason").to_owned(),
+            reason: ViolationReason::of(rule),
             field_path: field_path(text(rule, "/fieldPath"), schema).unwrap_or_default(),
         })
     }
@@ -112,7 +133,8 @@ fn compile_message_expression(
     }
 
     let program = environment.compile(expression).map_err(|error| {
-        let detail = format!("messageExpression {}", error.detail().trim_start_matches("program "));
+        // The field's name takes the place of the subject in "program instantiation failed".
+        let detail = format!("messageExpression {}", error.detail().trim_prefix("program "));
         invalid(rule, path, "messageExpression", &detail)
     })?;
     if origin == RuleOrigin::New && !program.result().is_text() {

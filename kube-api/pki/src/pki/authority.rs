@@ -107,10 +107,6 @@ impl Subject {
         parse_subject(&certificate)
     }
 
-    pub(super) fn common_name(&self) -> &str {
-        &self.common_name
-    }
-
     fn is_server(&self) -> bool {
         !self.dns.is_empty() || !self.ips.is_empty()
     }
@@ -179,10 +175,18 @@ impl CertificateAuthority {
         &self.cert_pem
     }
 
-    /// Issues a certificate, or returns `None` if the CA's private key is unavailable.
-    pub(super) fn sign(&self, subject: &Subject, now: Timestamp) -> Option<Result<Identity, PkiError>> {
-        let signed = issue_certificate(self.issuer.as_ref()?, subject, now);
-        Some(signed.map_err(|source| PkiError::Sign { name: subject.common_name.clone(), source }))
+    /// Issues a certificate. `key_path` names the CA's private key in the error if that is missing.
+    pub(super) fn sign(
+        &self,
+        subject: &Subject,
+        key_path: &Path,
+        now: Timestamp,
+    ) -> Result<Identity, PkiError> {
+        let name = subject.common_name.clone();
+        let Some(issuer) = &self.issuer else {
+            return Err(PkiError::NoKey { path: key_path.to_owned(), name });
+        };
+        issue_certificate(issuer, subject, now).map_err(|source| PkiError::Sign { name, source })
     }
 
     /// Returns whether this CA signed `identity` for exactly `subject`, and the certificate is not due for renewal.

@@ -221,11 +221,7 @@ impl Pki {
     }
 
     fn issue(&self, name: &str, subject: &Subject) -> Result<Identity, PkiError> {
-        let Some(signed) = self.authority.sign(subject, self.now) else {
-            let path = self.dir.join("ca.key");
-            return Err(PkiError::NoKey { path, name: subject.common_name().into() });
-        };
-        let identity = signed?;
+        let identity = self.authority.sign(subject, &self.dir.join("ca.key"), self.now)?;
         files::write_pair(&self.dir, name, &identity)?;
         Ok(identity)
     }

@@ -72,10 +72,13 @@ pub fn with_default_budget<T>(step: impl FnOnce() -> T) -> Result<T, MemoryBudge
 }
 
 /// Runs `step` under the enclosing budget, or under a new default budget if there is none.
+///
+/// Exhausting an enclosing budget fails the enclosing step. Without one, as when a stored object is defaulted on
+/// a read, the budget only bounds the memory: `step` stops early, and the caller keeps what it has done.
 pub fn with_current_or_default_budget(step: impl FnOnce()) {
     match VALUE_BUDGET.get() {
         RemainingMemoryBudget::Unlimited => _ = with_default_budget(step),
-        _ => step(),
+        RemainingMemoryBudget::Limited(_) | RemainingMemoryBudget::Exhausted => step(),
     }
 }
 

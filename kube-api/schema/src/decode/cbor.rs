@@ -13,6 +13,13 @@ const MAX_DEPTH: usize = 128;
 /// The CBOR tag for bytes that are base64-encoded in JSON.
 const BASE64_TAG: u64 = 22;
 
+/// An item's first byte has the major type in its high bits, and additional information in these low bits.
+const ADDITIONAL_INFO_BITS: u8 = 5;
+const ADDITIONAL_INFO_MASK: u8 = (1 << ADDITIONAL_INFO_BITS) - 1;
+/// The first and the last value of the additional information after which an argument follows.
+const ONE_BYTE_ARGUMENT: u8 = 24;
+const EIGHT_BYTE_ARGUMENT: u8 = 27;
+
 /// The major types whose items own heap memory (RFC 8949, section 3.1).
 const BYTE_STRING: u8 = 2;
 const TEXT_STRING: u8 = 3;
@@ -55,17 +62,18 @@ pub(super) fn decode(body: &[u8]) -> Result<Decoded, DecodeError> {
 /// elements of an array or map are items of their own.
 fn first_item_cost(bytes: &[u8]) -> Option<(MemoryCost, &[u8])> {
     let (head, rest) = bytes.split_first()?;
-    let major_type = head >> 5;
-    let additional_info = head & 0x1f;
+    let major_type = head >> ADDITIONAL_INFO_BITS;
+    let additional_info = head & ADDITIONAL_INFO_MASK;
 
     // The additional information is either the item's length, or says that it follows in 1, 2, 4 or 8 bytes.
     let (length, rest) = match additional_info {
-        0..24 => (usize::from(additional_info), rest),
-        24..28 => {
-            let (argument, rest) = rest.split_at_checked(1 << (additional_info - 24))?;
+        0..ONE_BYTE_ARGUMENT => (usize::from(additional_info), rest),
+        ONE_BYTE_ARGUMENT..=EIGHT_BYTE_ARGUMENT => {
+            let (argument, rest) = rest.split_at_checked(1 << (additional_info - ONE_BYTE_ARGUMENT))?;
             let length = argument.iter().fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
             (usize::try_from(length).unwrap_or(usize::MAX), rest)
         }
+        // The contents of an item of indefinite length follow as items of their own.
         _ => (0, rest),
     };
 
@@ -74,6 +82,7 @@ fn first_item_cost(bytes: &[u8]) -> Option<(MemoryCost, &[u8])> {
             let rest = rest.get(length..)?;
             Some((MemoryCost::ITEM + MemoryCost::string(length), rest))
         }
+        // A collection that may have elements is charged for its first allocation.
         ARRAY if additional_info > 0 => Some((MemoryCost::item(0), rest)),
         MAP if additional_info > 0 => Some((MemoryCost::key(0, 0), rest)),
         _ => Some((MemoryCost::ITEM, rest)),

@@ -14,7 +14,7 @@ pub(super) fn default_on_decode(spec: &mut Value) {
     if is_set(spec) {
         default_hugepage_limits(spec);
     }
-    if !given(spec, "limits").is_empty() {
+    if !pod_level(spec, "limits").is_empty() {
         default_requests(spec);
     }
 }
@@ -37,11 +37,13 @@ pub(super) fn keep_if_omitted(new: &mut Value, old: &Value) {
 
 /// Whether a pod spec has a pod-level request or limit.
 pub(super) fn is_set(spec: &Value) -> bool {
-    ["requests", "limits"].into_iter().any(|field| !given(spec, field).is_empty())
+    ["requests", "limits"].into_iter().any(|field| !pod_level(spec, field).is_empty())
 }
 
+/// Defaults each huge page limit to the containers' total, unless the pod requests that page size: huge pages
+/// cannot be overcommitted, so the limit must then equal the request.
 fn default_hugepage_limits(spec: &mut Value) {
-    let requests = given(spec, "requests");
+    let requests = pod_level(spec, "requests");
     for (name, total) in of_containers(spec, "limits") {
         if is_hugepages(&name) && !requests.contains_key(&name) {
             set_default(spec, "limits", name, total.to_string().into());
@@ -56,8 +58,12 @@ fn default_requests(spec: &mut Value) {
             set_default(spec, "requests", name, total.to_string().into());
         }
     }
-    for (name, limit) in given(spec, "limits").into_iter().filter(|(name, _)| is_shared(name)) {
-        set_default(spec, "requests", name, limit);
+
+    // Huge pages get their request only here, because it must equal the limit.
+    for (name, limit) in pod_level(spec, "limits") {
+        if is_shared(&name) {
+            set_default(spec, "requests", name, limit);
+        }
     }
 }
 
@@ -83,11 +89,12 @@ fn is_hugepages(name: &str) -> bool {
     name.starts_with("hugepages-")
 }
 
-/// Returns the pod-level `requests` or `limits`.
-fn given(spec: &Value, field: &str) -> Map<String, Value> {
+/// Returns a copy of the pod-level `requests` or `limits`.
+fn pod_level(spec: &Value, field: &str) -> Map<String, Value> {
     spec.field("resources").and_then(|resources| resources[field].as_object()).cloned().unwrap_or_default()
 }
 
+/// Adds a resource to the pod-level `requests` or `limits`, unless they already have it.
 fn set_default(spec: &mut Value, field: &str, name: String, amount: Value) {
     if let Some(amounts) = object_at(spec, &["resources", field]) {
         amounts.entry(name).or_insert(amount);

@@ -66,27 +66,49 @@ fn interface_address_errors(given: &str) -> Vec<String> {
     }
 }
 
-/// Returns the fields that identify an allocated device, in the order in which errors show them.
-fn device_id(device: &Value) -> [&str; 4] {
-    ["driver", "pool", "device", "shareID"].map(|key| text(device, key))
+/// Identifies an allocated device, or one share of it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct DeviceId<'v> {
+    driver: &'v str,
+    pool: &'v str,
+    device: &'v str,
+    share_id: &'v str,
+}
+
+impl<'v> DeviceId<'v> {
+    /// Reads the ID of an allocation result or of a `status.devices` entry.
+    fn of(entry: &'v Value) -> Self {
+        Self {
+            driver: text(entry, "driver"),
+            pool: text(entry, "pool"),
+            device: text(entry, "device"),
+            share_id: text(entry, "shareID"),
+        }
+    }
+
+    /// Returns the ID as errors show it.
+    fn to_error_value(self) -> Value {
+        vec![self.driver, self.pool, self.device, self.share_id].into()
+    }
 }
 
 /// Removes the `status.devices` entries of deallocated devices, even if the client that deallocates them does not.
 pub(in crate::kinds) fn drop_deallocated_device_statuses(new: &mut Value, old: &Value) {
     let mut released = allocated_devices(&old["status"]);
     for result in items(&new["status"]["allocation"]["devices"], "results") {
-        released.retain(|id| *id != device_id(result));
+        released.retain(|id| *id != DeviceId::of(result));
     }
+
     let Some(Value::Object(status)) = new.get_mut("status") else { return };
     let Some(Value::Array(devices)) = status.get_mut("devices") else { return };
-    devices.retain(|device| !released.iter().any(|id| *id == device_id(device)));
+    devices.retain(|device| !released.iter().any(|id| *id == DeviceId::of(device)));
     if devices.is_empty() {
         status.remove("devices");
     }
 }
 
-fn allocated_devices(status: &Value) -> BTreeSet<[&str; 4]> {
-    items(&status["allocation"]["devices"], "results").iter().map(device_id).collect()
+fn allocated_devices(status: &Value) -> BTreeSet<DeviceId<'_>> {
+    items(&status["allocation"]["devices"], "results").iter().map(DeviceId::of).collect()
 }
 
 /// Validates that each entry of `status.devices` is for an allocated device, and is unique.
@@ -94,10 +116,12 @@ fn validate_device_statuses(errors: &mut ErrorList, status: &Value, path: &Field
     let allocated_ids = allocated_devices(status);
     let mut seen = BTreeSet::new();
     for (path, device) in each(status, path, "devices") {
-        let id = device_id(device);
-        errors.ensure(&path, id, allocated_ids.contains(&id), "must be an allocated device in the claim");
+        let id = DeviceId::of(device);
+        if !allocated_ids.contains(&id) {
+            errors.invalid(&path, id.to_error_value(), "must be an allocated device in the claim");
+        }
         if !seen.insert(id) {
-            errors.add(FieldError::duplicate(path.child("deviceID"), id.to_vec()));
+            errors.add(FieldError::duplicate(path.child("deviceID"), id.to_error_value()));
         }
     }
 }

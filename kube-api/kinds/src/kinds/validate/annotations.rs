@@ -149,17 +149,24 @@ impl SecurityProfileType {
         let Some(profile) = profile else { return };
 
         let annotated_file = annotation.strip_prefix("localhost/");
-        let file = profile.get("localhostProfile").and_then(Value::as_str);
-        let (field, description) = match text(profile, "type") {
-            "Unconfined" if annotation != "unconfined" => ("type", "type"),
-            "RuntimeDefault" if !self.runtime_default_values.contains(&annotation) => ("type", "type"),
-            "Localhost" if annotated_file.is_none() => ("type", "type"),
-            "Localhost" if annotated_file != file => ("localhostProfile", "profile"),
+        let profile_type = text(profile, "type");
+        let is_same_type = match profile_type {
+            "Unconfined" => annotation == "unconfined",
+            "RuntimeDefault" => self.runtime_default_values.contains(&annotation),
+            "Localhost" => annotated_file.is_some(),
+            // The validation of the security context reports an unknown type.
             _ => return,
         };
 
-        let detail = format!("{} {description} in annotation and field must match", self.name);
-        errors.add(FieldError::forbidden(format!("{path}.securityContext.{}.{field}", self.field), detail));
+        let context_path = path.child("securityContext");
+        let profile_path = context_path.child(self.field);
+        if !is_same_type {
+            let detail = format!("{} type in annotation and field must match", self.name);
+            errors.add(FieldError::forbidden(profile_path.child("type"), detail));
+        } else if profile_type == "Localhost" && annotated_file != profile["localhostProfile"].as_str() {
+            let detail = format!("{} profile in annotation and field must match", self.name);
+            errors.add(FieldError::forbidden(profile_path.child("localhostProfile"), detail));
+        }
     }
 }
 

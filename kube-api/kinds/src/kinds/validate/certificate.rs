@@ -9,6 +9,7 @@ use kube_api_schema::field::FieldError;
 use serde_json::Value;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::certification_request::X509CertificationRequest;
+use x509_parser::error::X509Error;
 use x509_parser::pem::Pem;
 use x509_parser::prelude::FromDer;
 
@@ -40,19 +41,34 @@ const USAGES: &[&str] = &[
 ];
 
 fn validate_request_pem(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
-    let given = text(spec, "request");
-    let bytes = STANDARD.decode(given).unwrap_or_default();
-    let detail = match x509_parser::pem::parse_x509_pem(&bytes) {
-        Ok((_, pem)) if pem.label == "CERTIFICATE REQUEST" => {
-            match X509CertificationRequest::from_der(&pem.contents) {
-                Ok((_, request)) if request.verify_signature().is_ok() => return,
-                Ok(_) => "x509: certificate request signature is not valid",
-                Err(_) => "x509: malformed certificate request",
-            }
-        }
-        _ => "PEM block type must be CERTIFICATE REQUEST",
+    // Invalid base64 gives no bytes, which are then reported as lacking the PEM block.
+    let bytes = STANDARD.decode(text(spec, "request")).unwrap_or_default();
+    if let Err(error) = verify_request(&bytes) {
+        errors.add(FieldError::invalid(path.child("request"), spec["request"].clone(), error.to_string()));
+    }
+}
+
+/// The reason why a CSR's `spec.request` is rejected, as clients see it.
+#[derive(Debug, thiserror::Error)]
+enum RequestError {
+    #[error("PEM block type must be CERTIFICATE REQUEST")]
+    NoRequestBlock,
+    #[error("x509: malformed certificate request")]
+    Malformed(#[source] X509Error),
+    #[error("x509: certificate request signature is not valid")]
+    InvalidSignature(#[source] X509Error),
+}
+
+/// Verifies that the first PEM block is a PKCS#10 request, signed with the key that it contains.
+fn verify_request(pem: &[u8]) -> Result<(), RequestError> {
+    let block = match x509_parser::pem::parse_x509_pem(pem) {
+        Ok((_, block)) if block.label == "CERTIFICATE REQUEST" => block,
+        _ => return Err(RequestError::NoRequestBlock),
     };
-    errors.add(FieldError::invalid(path.child("request"), spec["request"].clone(), detail));
+
+    let (_, request) = X509CertificationRequest::from_der(&block.contents)
+        .map_err(|error| RequestError::Malformed(error.into()))?;
+    request.verify_signature().map_err(RequestError::InvalidSignature)
 }
 
 /// Validates a `signerName` of the form `example.com/name`.

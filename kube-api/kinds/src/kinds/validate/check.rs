@@ -86,15 +86,22 @@ impl FieldConstraint {
         matches!(self, Self::Immutable | Self::ForbidChange(_) | Self::NonDecreasing(_) | Self::Update(_))
     }
 
+    /// Checks one field. The constraints that can reject an absent value or need the old one are handled here,
+    /// and all others in [`Self::run_if_present`].
     pub(super) fn run(self, errors: &mut ErrorList, cursor: ValidatedField<'_>, path: &FieldPath<'_>) {
         let value = cursor.value;
         let text = cursor.value.as_str().unwrap_or_default();
         match self {
-            Self::Required(detail) if is_empty(value) => errors.add(FieldError::required(path, detail)),
+            Self::Required(detail) => {
+                if is_empty(value) {
+                    errors.add(FieldError::required(path, detail));
+                }
+            }
             Self::OneOf(_) | Self::RequiredFormat(_) if text.is_empty() => {
                 errors.add(FieldError::required(path, ""))
             }
             Self::OneOf(list) | Self::Supported(list) => errors.check_supported(path, text, list),
+            Self::RequiredFormat(validate) => errors.add_invalid(path, text, validate(text)),
             Self::NotAbove(field, detail) => {
                 let max = number(cursor.parent, field).unwrap_or(0);
                 errors.ensure(path, cursor.as_number(), cursor.as_number() <= max, detail);
@@ -104,14 +111,22 @@ impl FieldConstraint {
                 errors.ensure(path, cursor.as_number(), cursor.as_number() >= previous, detail);
             }
             Self::Immutable => errors.immutable(value, cursor.old, path),
-            Self::ForbidChange(detail) if value != cursor.old => {
-                errors.add(FieldError::forbidden(path, detail))
+            Self::ForbidChange(detail) => {
+                if value != cursor.old {
+                    errors.add(FieldError::forbidden(path, detail));
+                }
             }
             Self::Update(check) => errors.0.extend(check(value, cursor.old)),
-            // An absent value passes all remaining checks.
-            _ if value.is_null() => {}
-            Self::WithIfChanged(check) if value != cursor.old => check(errors, value, path),
-            _ => self.run_if_present(errors, value, text, path),
+            Self::WithIfChanged(check) => {
+                if !value.is_null() && value != cursor.old {
+                    check(errors, value, path);
+                }
+            }
+            _ => {
+                if !value.is_null() {
+                    self.run_if_present(errors, value, text, path);
+                }
+            }
         }
     }
 
@@ -134,10 +149,8 @@ impl FieldConstraint {
             }
             Self::AtLeast(min, detail) => errors.ensure(path, integer, integer >= min, detail),
             Self::AtMost(max, detail) => errors.ensure(path, integer, integer <= max, detail),
-            Self::Format(_) if text.is_empty() => {}
-            Self::StrictFormat(validate) | Self::Format(validate) | Self::RequiredFormat(validate) => {
-                errors.add_invalid(path, text, validate(text))
-            }
+            Self::Format(validate) if !text.is_empty() => errors.add_invalid(path, text, validate(text)),
+            Self::StrictFormat(validate) => errors.add_invalid(path, text, validate(text)),
             Self::MaxBytes(max) if text.len() > max => errors.add(FieldError::too_long(path, max)),
             Self::MaxItems(max) if list.len() > max => {
                 errors.add(FieldError::too_many(path, list.len(), max))
@@ -145,7 +158,29 @@ impl FieldConstraint {
             Self::Unique(key) if list.len() > 1 => validate_unique(errors, list, key, path),
             Self::With(check) => check(errors, value, path),
             Self::Object(check) => errors.0.extend(check(value)),
-            _ => {}
+
+            // The value satisfies the constraint.
+            Self::InRange(..)
+            | Self::NotNegative
+            | Self::Format(_)
+            | Self::MaxBytes(_)
+            | Self::MaxItems(_)
+            | Self::Unique(_) => {}
+
+            // `run` handles these itself.
+            Self::Required(_)
+            | Self::OneOf(_)
+            | Self::Supported(_)
+            | Self::RequiredFormat(_)
+            | Self::NotAbove(..)
+            | Self::NonDecreasing(_)
+            | Self::Immutable
+            | Self::ForbidChange(_)
+            | Self::Update(_)
+            | Self::WithIfChanged(_) => {}
+
+            // These are compiled into inner nodes of the rule tree, and never run as checks.
+            Self::Include(_) | Self::When(..) | Self::Since(..) | Self::Gated(..) | Self::ReportAs(..) => {}
         }
     }
 }

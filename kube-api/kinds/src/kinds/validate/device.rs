@@ -173,7 +173,10 @@ pub(super) fn validate_request_reference(
     devices: &Value,
 ) {
     let name = name.as_str().unwrap_or_default();
-    if name.matches('/').count() < 2 {
+
+    // A name with more parts gets only the error below, which explains the format.
+    let has_at_most_two_parts = name.split('/').count() <= 2;
+    if has_at_most_two_parts {
         for part in name.split('/') {
             errors.add_invalid(path, name, names::dns1123_label(part));
         }
@@ -187,14 +190,22 @@ pub(super) fn validate_request_reference(
 
 /// Looks up `request` or `request/subrequest` in a claim's `devices`.
 fn find_request<'v>(devices: &'v Value, name: &str) -> Option<&'v Value> {
-    // Longer lists are rejected anyway.
+    let requests = items(devices, "requests");
+    let Some((request_name, subrequest_name)) = name.split_once('/') else {
+        return find_by_name(requests, name);
+    };
+
+    // Subrequests do not nest.
+    if subrequest_name.contains('/') {
+        return None;
+    }
+    let request = find_by_name(requests, request_name)?;
+    find_by_name(items(request, "firstAvailable"), subrequest_name)
+}
+
+fn find_by_name<'v>(requests: &'v [Value], name: &str) -> Option<&'v Value> {
+    // Longer lists are rejected anyway, and searching them for each reference would take quadratic time.
     const MAX_SEARCHED: usize = 64;
 
-    let mut found = devices;
-    let mut list = "requests";
-    for part in name.splitn(3, '/') {
-        found = items(found, list).iter().take(MAX_SEARCHED).find(|request| request["name"] == part)?;
-        list = "firstAvailable";
-    }
-    Some(found)
+    requests.iter().take(MAX_SEARCHED).find(|request| request["name"] == name)
 }

@@ -30,14 +30,14 @@ pub(super) const SLICE: &[FieldRule] = &[
         "",
         When(
             |slice| slice["addressType"] == "IPv4",
-            &[("endpoints[].addresses[]", With(validate_ip_family::<4>))],
+            &[("endpoints[].addresses[]", With(validate_ipv4_address))],
         ),
     ),
     (
         "",
         When(
             |slice| slice["addressType"] == "IPv6",
-            &[("endpoints[].addresses[]", With(validate_ip_family::<6>))],
+            &[("endpoints[].addresses[]", With(validate_ipv6_address))],
         ),
     ),
     (
@@ -81,19 +81,24 @@ fn validate_endpoint_ip(errors: &mut ErrorList, address: &Value, path: &FieldPat
     }
 }
 
-/// Validates an address of an EndpointSlice whose `addressType` has the IP version `VERSION`, 4 or 6.
-fn validate_ip_family<const VERSION: u8>(errors: &mut ErrorList, address: &Value, path: &FieldPath<'_>) {
+/// Validates an address of an IPv4 EndpointSlice. An IPv4-mapped IPv6 address counts as IPv4.
+fn validate_ipv4_address(errors: &mut ErrorList, address: &Value, path: &FieldPath<'_>) {
     let address = address.as_str().unwrap_or_default();
-    if formats::parse_ip(address).is_some_and(|parsed| ip_version(parsed) != VERSION) {
-        errors.invalid(&path.without_subscript(), address, &format!("must be an IPv{VERSION} address"));
+    if formats::parse_ip(address).is_some_and(|parsed| parsed.to_canonical().is_ipv6()) {
+        errors.invalid(&path.without_subscript(), address, "must be an IPv4 address");
     } else {
         validate_non_special_ip(errors, address, path);
     }
 }
 
-/// Returns 4 or 6. An IPv4-mapped IPv6 address counts as IPv4.
-fn ip_version(address: IpAddr) -> u8 {
-    if address.to_canonical().is_ipv4() { 4 } else { 6 }
+/// Validates an address of an IPv6 EndpointSlice, which must not be IPv4-mapped.
+fn validate_ipv6_address(errors: &mut ErrorList, address: &Value, path: &FieldPath<'_>) {
+    let address = address.as_str().unwrap_or_default();
+    if formats::parse_ip(address).is_some_and(|parsed| parsed.to_canonical().is_ipv4()) {
+        errors.invalid(&path.without_subscript(), address, "must be an IPv6 address");
+    } else {
+        validate_non_special_ip(errors, address, path);
+    }
 }
 
 fn fqdn_errors(name: &str) -> Vec<String> {
@@ -137,9 +142,12 @@ fn is_link_local_unicast(address: IpAddr) -> bool {
 }
 
 fn is_link_local_multicast(address: IpAddr) -> bool {
+    // An IPv6 multicast address has its scope in the low bits of the first segment (RFC 4291, section 2.7).
+    const SCOPE_MASK: u16 = 0x000f;
+    const LINK_LOCAL_SCOPE: u16 = 2;
+
     match address {
         IpAddr::V4(v4) => matches!(v4.octets(), [224, 0, 0, _]),
-        // The multicast prefix `ff`, any flags, and scope 2 (RFC 4291, section 2.7).
-        IpAddr::V6(v6) => v6.segments()[0] & 0xff0f == 0xff02,
+        IpAddr::V6(v6) => v6.is_multicast() && v6.segments()[0] & SCOPE_MASK == LINK_LOCAL_SCOPE,
     }
 }

@@ -16,7 +16,7 @@ pub(super) const CORE_EVENT: &[FieldRule] = &[
             &[
                 ("reportingComponent", Include(REPORTER)),
                 ("", Include(WITH_EVENT_TIME)),
-                ("message", With(validate_max_len::<1024>)),
+                ("message", With(validate_max_len::<MAX_MESSAGE_BYTES>)),
             ],
         ),
     ),
@@ -26,7 +26,10 @@ pub(super) const CORE_EVENT: &[FieldRule] = &[
 pub(super) const EVENTS_V1_EVENT: &[FieldRule] = &[
     ("", With(validate_namespace)),
     ("", When(has_event_time, &[("reportingController", Include(REPORTER)), ("", Include(WITH_EVENT_TIME))])),
-    ("", When(has_event_time, &[("note", ReportAs("message", &With(validate_max_len::<1024>)))])),
+    (
+        "",
+        When(has_event_time, &[("note", ReportAs("message", &With(validate_max_len::<MAX_MESSAGE_BYTES>)))]),
+    ),
     ("series.count", With(validate_series_count)),
     ("series.lastObservedTime", Required("")),
     ("", When(is_new, ON_CREATE)),
@@ -40,10 +43,14 @@ pub(super) const EVENTS_V1_EVENT: &[FieldRule] = &[
     ("type|eventTime|action|related|reportingController|reportingInstance", Immutable),
 ];
 
+const MAX_MESSAGE_BYTES: usize = 1024;
+/// The maximum length of `reportingInstance`, `action` and `reason`.
+const MAX_IDENTIFIER_BYTES: usize = 128;
+
 const REPORTER: &[FieldRule] = &[("", Required("")), ("", StrictFormat(names::label_key))];
 const WITH_EVENT_TIME: &[FieldRule] = &[(
     "reportingInstance|action|reason",
-    Include(&[("", Required("")), ("", With(validate_max_len::<128>))]),
+    Include(&[("", Required("")), ("", With(validate_max_len::<MAX_IDENTIFIER_BYTES>))]),
 )];
 const ON_CREATE: &[FieldRule] = &[
     ("eventTime", Required("")),
@@ -64,6 +71,7 @@ fn validate_namespace(errors: &mut ErrorList, event: &Value, path: &FieldPath<'_
     let object_namespace = text(object, "namespace");
     let event_namespace = text(&event["metadata"], "namespace");
     if event_namespace.is_empty() {
+        // There is nothing to compare, and a missing namespace is an error of the metadata.
         return;
     }
 

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::{ErrorList, FieldPath, JsonLookupExt, each, indexed_job, items, names, number, text};
 
 const MAX_RULES: usize = 20;
+const MAX_POD_CONDITIONS: usize = 20;
 const MAX_EXIT_CODES: usize = 255;
 const MAX_INDEXES_BYTES: usize = 64 * 1024;
 
@@ -68,7 +69,8 @@ fn validate_failure_rule(
     if let Some(codes) = rule.get("onExitCodes") {
         validate_exit_codes(errors, codes, &path.child("onExitCodes"), names);
     }
-    validate_max_items(errors, rule, path, "onPodConditions", MAX_RULES);
+
+    validate_max_items(errors, rule, path, "onPodConditions", MAX_POD_CONDITIONS);
     for (path, pattern) in each(rule, path, "onPodConditions") {
         errors.check_format(&path, "type", text(pattern, "type"), names::label_key);
         validate_enum(errors, pattern, &path, "status", &["False", "True", "Unknown"]);
@@ -158,17 +160,8 @@ fn validate_success_rule(errors: &mut ErrorList, rule: &Value, path: &FieldPath<
         errors.add(FieldError::required(path, detail));
     }
 
-    let mut listed = 0;
-    if let Some(list) = list {
-        let path = path.child("succeededIndexes");
-        if list.len() > MAX_INDEXES_BYTES {
-            errors.add(FieldError::too_long(path, MAX_INDEXES_BYTES));
-        }
-        match indexed_job::count_indexes(list, completions) {
-            Ok(count) => listed = count,
-            Err(error) => errors.invalid(&path, list, &format!("error parsing succeededIndexes: {error}")),
-        }
-    }
+    let list_path = path.child("succeededIndexes");
+    let listed = list.map(|list| validate_succeeded_indexes(errors, list, &list_path, completions));
 
     let Some(count) = count else { return };
     errors.nonnegative(rule, path, "succeededCount");
@@ -177,10 +170,32 @@ fn validate_success_rule(errors: &mut ErrorList, rule: &Value, path: &FieldPath<
             format!("must be less than or equal to {completions} (the number of specified completions)");
         errors.invalid(&path.child("succeededCount"), count, &detail);
     }
-    if list.is_some() && count > listed {
+    if let Some(listed) = listed
+        && count > listed
+    {
         let detail = format!(
             "must be less than or equal to {listed} (the number of indexes in the specified succeededIndexes field)"
         );
         errors.invalid(&path.child("succeededCount"), count, &detail);
+    }
+}
+
+/// Validates `succeededIndexes` and returns the number of indexes in it. A malformed list has none.
+fn validate_succeeded_indexes(
+    errors: &mut ErrorList,
+    list: &str,
+    path: &FieldPath<'_>,
+    completions: i64,
+) -> i64 {
+    if list.len() > MAX_INDEXES_BYTES {
+        errors.add(FieldError::too_long(path, MAX_INDEXES_BYTES));
+    }
+
+    match indexed_job::count_indexes(list, completions) {
+        Ok(count) => count,
+        Err(error) => {
+            errors.invalid(path, list, &format!("error parsing succeededIndexes: {error}"));
+            0
+        }
     }
 }

@@ -17,76 +17,72 @@ pub(super) fn validate_volume_mounts(
     let device_names = field_values(container, "volumeDevices", "name");
     let device_paths = field_values(container, "volumeDevices", "devicePath");
 
-    let mut paths = BTreeSet::new();
-    for (mount_path, mount) in each(container, path, "volumeMounts") {
+    let mut mount_paths = BTreeSet::new();
+    for (path, mount) in each(container, path, "volumeMounts") {
         let name = text(mount, "name");
-        errors.required(mount, &mount_path, "name");
+        errors.required(mount, &path, "name");
         if !pod.volumes.contains_key(name) {
-            errors.add(FieldError::not_found(mount_path.child("name"), name));
+            errors.add(FieldError::not_found(path.child("name"), name));
         }
 
-        let target = text(mount, "mountPath");
-        errors.required(mount, &mount_path, "mountPath");
-        if !paths.insert(target) {
-            errors.add(FieldError::invalid(mount_path.child("mountPath"), target, "must be unique"));
+        let mount_path = text(mount, "mountPath");
+        errors.required(mount, &path, "mountPath");
+        if !mount_paths.insert(mount_path) {
+            errors.add(FieldError::invalid(path.child("mountPath"), mount_path, "must be unique"));
         }
 
         if device_names.contains(name) {
             let detail = "must not already exist in volumeDevices";
-            errors.add(FieldError::invalid(mount_path.child("name"), name, detail));
+            errors.add(FieldError::invalid(path.child("name"), name, detail));
         }
-        if device_paths.contains(target) {
+        if device_paths.contains(mount_path) {
             let detail = "must not already exist as a path in volumeDevices";
-            errors.add(FieldError::invalid(mount_path.child("mountPath"), target, detail));
+            errors.add(FieldError::invalid(path.child("mountPath"), mount_path, detail));
         }
-        validate_sub_path(errors, mount, &mount_path, path);
-        validate_propagation(errors, mount, path, container);
+
+        validate_sub_path(errors, mount, &path);
+
+        // These errors have the path of the list, without the index of the mount.
+        let list = path.without_subscript();
+        validate_propagation(errors, mount, &list, container);
+        validate_recursive_read_only(errors, mount, &list);
     }
 }
 
 /// Validates `subPath` and `subPathExpr`. As upstream, some errors have the path of the list rather than of
 /// the mount.
-fn validate_sub_path(
-    errors: &mut ErrorList,
-    mount: &Value,
-    mount_path: &FieldPath<'_>,
-    container: &FieldPath<'_>,
-) {
-    let plain = text(mount, "subPath");
-    let expanded = text(mount, "subPathExpr");
+fn validate_sub_path(errors: &mut ErrorList, mount: &Value, path: &FieldPath<'_>) {
+    let sub_path = text(mount, "subPath");
+    let expression = text(mount, "subPathExpr");
+    let list = path.without_subscript();
 
-    if !plain.is_empty() {
-        errors.add_invalid(&container.child("volumeMounts.subPath"), plain, formats::descending_path(plain));
+    if !sub_path.is_empty() {
+        errors.check_format(&list, "subPath", sub_path, formats::descending_path);
     }
-    if !expanded.is_empty() {
-        if !plain.is_empty() {
+    if !expression.is_empty() {
+        if !sub_path.is_empty() {
             let detail = "subPathExpr and subPath are mutually exclusive";
-            errors.add(FieldError::invalid(mount_path.child("subPathExpr"), expanded, detail));
+            errors.add(FieldError::invalid(path.child("subPathExpr"), expression, detail));
         }
-        let messages = formats::descending_path(expanded);
-        errors.add_invalid(&container.child("volumeMounts.subPathExpr"), expanded, messages);
+        errors.check_format(&list, "subPathExpr", expression, formats::descending_path);
     }
 }
 
-fn validate_propagation(
-    errors: &mut ErrorList,
-    mount: &Value,
-    container_path: &FieldPath<'_>,
-    container: &Value,
-) {
-    let mode = text(mount, "mountPropagation");
-    let recursive = text(mount, "recursiveReadOnly");
+fn validate_propagation(errors: &mut ErrorList, mount: &Value, list: &FieldPath<'_>, container: &Value) {
+    errors.one_of_if_set(mount, list, "mountPropagation", &["Bidirectional", "HostToContainer", "None"]);
 
-    let list = container_path.child("volumeMounts");
-    errors.one_of_if_set(mount, &list, "mountPropagation", &["Bidirectional", "HostToContainer", "None"]);
-    let privileged = container.at("/securityContext/privileged") == Some(&Value::Bool(true));
-    if mode == "Bidirectional" && !privileged {
+    if text(mount, "mountPropagation") == "Bidirectional"
+        && !is_true(&container["securityContext"], "privileged")
+    {
         let detail = "Bidirectional mount propagation is available only to privileged containers";
         errors.add(FieldError::forbidden(list.child("mountPropagation"), detail));
     }
-    let modes = &["Disabled", "Enabled", "IfPossible"];
-    errors.one_of_if_set(mount, &list, "recursiveReadOnly", modes);
-    if !matches!(recursive, "Enabled" | "IfPossible") {
+}
+
+/// Validates `recursiveReadOnly`, which needs a read-only mount without propagation.
+fn validate_recursive_read_only(errors: &mut ErrorList, mount: &Value, list: &FieldPath<'_>) {
+    errors.one_of_if_set(mount, list, "recursiveReadOnly", &["Disabled", "Enabled", "IfPossible"]);
+    if !matches!(text(mount, "recursiveReadOnly"), "Enabled" | "IfPossible") {
         return;
     }
 
@@ -94,7 +90,7 @@ fn validate_propagation(
     if !is_true(mount, "readOnly") {
         errors.add(FieldError::forbidden(path, "may only be specified when readOnly is true"));
     }
-    if !matches!(mode, "" | "None") {
+    if !matches!(text(mount, "mountPropagation"), "" | "None") {
         let detail = "may only be specified when mountPropagation is None or not specified";
         errors.add(FieldError::forbidden(path, detail));
     }

@@ -78,35 +78,40 @@ pub(super) fn validate_pod_gates(errors: &mut ErrorList, spec: &Value, path: &Fi
 
 pub(super) fn validate_tolerations(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
     for (path, toleration) in each(spec, path, "tolerations") {
-        let key = text(toleration, "key");
-        let operator = text(toleration, "operator");
-        let value = text(toleration, "value");
-        if !key.is_empty() {
-            errors.add_invalid(&path.child("key"), key, names::label_key(key));
-        } else if operator != "Exists" {
-            let detail =
-                "operator must be Exists when `key` is empty, which means \"match all values and all keys\"";
-            errors.add(FieldError::invalid(path.child("operator"), operator, detail));
-        }
-        let operators = &["Equal", "Exists"];
-        match operator {
-            "" | "Equal" => {
-                errors.add_invalid(&path.child("operator"), value, names::label_value(value));
-            }
-            "Exists" if !value.is_empty() => {
-                let detail = "value must be empty when `operator` is 'Exists'";
-                errors.add(FieldError::invalid(path.child("operator"), value, detail));
-            }
-            "Exists" => {}
-            other => errors.add(FieldError::not_supported(path.child("operator"), other, operators)),
-        }
-        let effect = text(toleration, "effect");
-        if toleration.field("tolerationSeconds").is_some() && effect != "NoExecute" {
-            let detail = "effect must be 'NoExecute' when `tolerationSeconds` is set";
-            errors.add(FieldError::invalid(path.child("effect"), effect, detail));
-        }
-        errors.one_of_if_set(toleration, &path, "effect", TOLERATION_EFFECTS);
+        validate_toleration(errors, toleration, &path);
     }
+}
+
+fn validate_toleration(errors: &mut ErrorList, toleration: &Value, path: &FieldPath<'_>) {
+    let key = text(toleration, "key");
+    let operator = text(toleration, "operator");
+    let operator_path = &path.child("operator");
+    if !key.is_empty() {
+        errors.check_format(path, "key", key, names::label_key);
+    } else if operator != "Exists" {
+        let detail =
+            "operator must be Exists when `key` is empty, which means \"match all values and all keys\"";
+        errors.invalid(operator_path, operator, detail);
+    }
+
+    // An empty operator means `Equal`. As upstream, errors about the value have the operator's path.
+    let value = text(toleration, "value");
+    match operator {
+        "" | "Equal" => errors.add_invalid(operator_path, value, names::label_value(value)),
+        "Exists" => {
+            let detail = "value must be empty when `operator` is 'Exists'";
+            errors.ensure(operator_path, value, value.is_empty(), detail);
+        }
+        other => errors.add(FieldError::not_supported(operator_path, other, &["Equal", "Exists"])),
+    }
+
+    // `tolerationSeconds` delays an eviction, and only `NoExecute` evicts.
+    let effect = text(toleration, "effect");
+    if toleration.field("tolerationSeconds").is_some() && effect != "NoExecute" {
+        let detail = "effect must be 'NoExecute' when `tolerationSeconds` is set";
+        errors.invalid(&path.child("effect"), effect, detail);
+    }
+    errors.one_of_if_set(toleration, path, "effect", TOLERATION_EFFECTS);
 }
 
 pub(super) fn validate_dns_config(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {

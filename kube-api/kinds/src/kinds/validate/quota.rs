@@ -71,15 +71,25 @@ fn is_scope_valid_for_resource(scope: &str, resource: &str) -> bool {
         "BestEffort" => resource == "pods",
         "VolumeAttributesClass" => PVC_RESOURCES.contains(&resource),
         scope if is_scope(scope) => POD_RESOURCES.contains(&resource),
+        // An unknown scope gets an error of its own, rather than one for each resource.
         _ => true,
     }
 }
 
-/// Counts the resources in `spec.hard` for which `scope` is not valid.
-fn count_unsupported_resources(spec: &Value, scope: &str) -> usize {
-    entries(spec, "hard")
-        .filter(|(name, _)| is_standard_quota_resource(name) && !is_scope_valid_for_resource(scope, name))
-        .count()
+/// Adds an error for each standard resource in `spec.hard` for which `scope` is not valid. The errors show the
+/// value `shown`, and do not name the resource.
+fn validate_scoped_resources(
+    errors: &mut ErrorList,
+    spec: &Value,
+    scope: &str,
+    path: &FieldPath<'_>,
+    shown: &Value,
+) {
+    for (name, _) in entries(spec, "hard") {
+        if is_standard_quota_resource(name) && !is_scope_valid_for_resource(scope, name) {
+            errors.invalid(path, shown, "unsupported scope applied to resource");
+        }
+    }
 }
 
 fn validate_scope_conflicts(errors: &mut ErrorList, scopes: &[&str], path: &FieldPath<'_>, value: &Value) {
@@ -91,18 +101,17 @@ fn validate_scope_conflicts(errors: &mut ErrorList, scopes: &[&str], path: &Fiel
 }
 
 fn validate_scopes(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
-    let value = spec.get("scopes").unwrap_or(&Value::Null);
+    let value = &spec["scopes"];
+    let path = &path.child("scopes");
+
     let scopes: Vec<_> = strings(spec, "scopes").collect();
     for scope in &scopes {
         if !is_scope(scope) {
-            errors.add(FieldError::invalid("spec.scopes", value.clone(), "unsupported scope"));
+            errors.invalid(path, value, "unsupported scope");
         }
-        for _ in 0..count_unsupported_resources(spec, scope) {
-            let detail = "unsupported scope applied to resource";
-            errors.add(FieldError::invalid("spec.scopes", value.clone(), detail));
-        }
+        validate_scoped_resources(errors, spec, scope, path, value);
     }
-    validate_scope_conflicts(errors, &scopes, &path.child("scopes"), value);
+    validate_scope_conflicts(errors, &scopes, path, value);
 }
 
 /// Validates `scopeSelector`. As upstream, error paths omit the index of the expression.
@@ -115,10 +124,7 @@ fn validate_scope_selector(errors: &mut ErrorList, spec: &Value, path: &FieldPat
         if !is_scope(scope) {
             errors.add(FieldError::invalid(path.child("scopeName"), scope, "unsupported scope"));
         }
-        for _ in 0..count_unsupported_resources(spec, scope) {
-            let detail = "unsupported scope applied to resource";
-            errors.add(FieldError::invalid(path, selector.clone(), detail));
-        }
+        validate_scoped_resources(errors, spec, scope, path, selector);
         validate_scope_operator(errors, expression, path);
         scopes.push(scope);
     }

@@ -17,6 +17,9 @@ use super::{
 const MAX_ATTRIBUTES: usize = 32;
 const MAX_BINDING_CONDITIONS: usize = 4;
 const MAX_COUNTERS: usize = 32;
+const MAX_DEVICES: usize = 128;
+/// The lower limit for a slice in which any device has taints or consumes counters.
+const MAX_DEVICES_WITH_TAINTS_OR_COUNTERS: usize = 64;
 const MAX_IDENTIFIER_BYTES: usize = 32;
 
 pub(super) const SLICE: &[FieldRule] = &[
@@ -26,7 +29,7 @@ pub(super) const SLICE: &[FieldRule] = &[
     ("spec.pool.generation", AtLeast(0, "must be greater than or equal to zero")),
     ("spec", Include(NODE_SELECTION)),
     ("spec", With(validate_slice_node_selection)),
-    ("spec.devices", MaxItems(128)),
+    ("spec.devices", MaxItems(MAX_DEVICES)),
     ("spec.devices[]", Include(DEVICE)),
     ("spec.devices", Unique("name")),
     (
@@ -54,7 +57,7 @@ pub(super) const SLICE: &[FieldRule] = &[
 /// The limits of taints and counters. At 1.35, where upstream has these features off, none apply.
 const LIMITS: &[FieldRule] = &[
     ("", With(validate_counters_or_devices)),
-    ("", When(has_taints_or_counters, &[("devices", MaxItems(64))])),
+    ("", When(has_taints_or_counters, &[("devices", MaxItems(MAX_DEVICES_WITH_TAINTS_OR_COUNTERS))])),
     ("devices[].taints", MaxItems(16)),
     ("devices[].consumesCounters", MaxItems(2)),
     ("devices[].consumesCounters", Unique("counterSet")),
@@ -110,7 +113,7 @@ const DEVICE: &[FieldRule] = &[
     ("attributes[].version", Satisfies(is_semver, "must be a string compatible with semver.org spec 2.0.0")),
     ("attributes[].string|version", MaxBytes(64)),
     ("attributes[]", Required(ONE_VALUE)),
-    ("attributes[]", Satisfies(|fact| map_len(fact) < 2, ONE_VALUE)),
+    ("attributes[]", Satisfies(|attribute| map_len(attribute) <= 1, ONE_VALUE)),
     ("", Include(device_capacity::DEVICE)),
     ("taints[]", Include(TAINT)),
     ("consumesCounters[].counterSet|counters", Required("")),
@@ -214,14 +217,17 @@ fn validate_device_node_selection(errors: &mut ErrorList, device: &Value, path: 
         `perDeviceNodeSelection` is set to true in the ResourceSlice spec";
     match node_selection_fields(device).count() {
         0 => errors.add(FieldError::required(path, detail)),
-        count => errors.ensure(path, (), count == 1, detail),
+        1 => {}
+        _ => errors.invalid(path, Value::Null, detail),
     }
 }
 
 fn forbid_device_node_selection(errors: &mut ErrorList, device: &Value, path: &FieldPath<'_>) {
     let detail = "`nodeName`, `nodeSelector` and `allNodes` can only be set if `perDeviceNodeSelection` is set to \
         true in the ResourceSlice spec";
-    errors.ensure(path, (), !NODE_SELECTION_FIELDS.iter().any(|key| has(device, key)), detail);
+    if NODE_SELECTION_FIELDS.iter().any(|key| has(device, key)) {
+        errors.invalid(path, Value::Null, detail);
+    }
 }
 
 fn validate_attribute_count(errors: &mut ErrorList, device: &Value, path: &FieldPath<'_>) {

@@ -23,6 +23,8 @@ pub(super) struct CompiledFieldRules(Vec<FieldRuleNode>);
 enum FieldRuleNode {
     /// Applies its children to a field of the current value.
     Field(FieldPathStep, Vec<FieldRuleNode>),
+    /// Applies its children to the current value.
+    Group(Vec<FieldRuleNode>),
     /// Applies its children if the current value satisfies the predicate.
     When(fn(&Value) -> bool, Vec<FieldRuleNode>),
     /// Applies its children with another field name in the path of their errors.
@@ -115,14 +117,16 @@ fn compile_check(
     filter: fn(FieldConstraint) -> bool,
 ) -> Option<FieldRuleNode> {
     let node = match check {
-        FieldConstraint::Since(first, _) if gates.level < first => return None,
-        FieldConstraint::Gated(gate, rules, _) if gates.is_enabled(gate) => {
-            FieldRuleNode::When(|_| true, compile_rules(gates, rules, filter))
+        FieldConstraint::Include(rules) => FieldRuleNode::Group(compile_rules(gates, rules, filter)),
+        FieldConstraint::Since(first, rules) => {
+            if gates.level < first {
+                return None;
+            }
+            FieldRuleNode::Group(compile_rules(gates, rules, filter))
         }
-        FieldConstraint::Include(rules)
-        | FieldConstraint::Since(_, rules)
-        | FieldConstraint::Gated(_, _, rules) => {
-            FieldRuleNode::When(|_| true, compile_rules(gates, rules, filter))
+        FieldConstraint::Gated(gate, if_enabled, if_disabled) => {
+            let rules = if gates.is_enabled(gate) { if_enabled } else { if_disabled };
+            FieldRuleNode::Group(compile_rules(gates, rules, filter))
         }
         FieldConstraint::When(predicate, rules) => {
             FieldRuleNode::When(predicate, compile_rules(gates, rules, filter))
@@ -135,7 +139,9 @@ fn compile_check(
     };
 
     // Prune empty branches, so that a walk does not descend into fields without checks.
-    if let FieldRuleNode::When(_, children) | FieldRuleNode::ReportAs(_, children) = &node
+    if let FieldRuleNode::Group(children)
+    | FieldRuleNode::When(_, children)
+    | FieldRuleNode::ReportAs(_, children) = &node
         && children.is_empty()
     {
         return None;
@@ -170,6 +176,7 @@ fn walk(nodes: &[FieldRuleNode], errors: &mut ErrorList, cursor: ValidatedField<
     for node in nodes {
         match node {
             FieldRuleNode::Leaf(check) => check.run(errors, cursor, path),
+            FieldRuleNode::Group(inside) => walk(inside, errors, cursor, path),
             FieldRuleNode::When(predicate, inside) if predicate(cursor.value) => {
                 walk(inside, errors, cursor, path)
             }

@@ -117,7 +117,11 @@ fn validate_lifecycle_mode(errors: &mut ErrorList, mode: &Value, path: &FieldPat
 fn validate_allowed_topologies(errors: &mut ErrorList, class: &Value, path: &FieldPath<'_>) {
     let mut seen = BTreeSet::new();
     for (path, term) in each(class, path, "allowedTopologies") {
-        if !has(term, "matchLabelExpressions") || !seen.insert(term.to_string()) {
+        // Upstream compares each term with a list that is prefilled with empty ones, so it reports even the
+        // first empty term as a duplicate.
+        let is_empty = !has(term, "matchLabelExpressions");
+        let is_repeated = !seen.insert(term.to_string());
+        if is_empty || is_repeated {
             errors.add(FieldError::duplicate(path.child("matchLabelExpressions"), ""));
         }
     }

@@ -28,6 +28,7 @@ pub(super) const PROJECTION: &[FieldRule] = &[
 ];
 const BY_NAME: &[FieldRule] = &[
     ("name", Required("must be a valid object name")),
+    // The signer's prefix, up to the last colon, is not part of the DNS name.
     ("name", Format(|name| names::dns1123_subdomain(name.rsplit(':').next().unwrap_or(name)))),
     ("labelSelector", Invalid("labelSelector must be unset if name is specified")),
 ];
@@ -48,17 +49,25 @@ fn validate_name_or_signer(errors: &mut ErrorList, source: &Value, path: &FieldP
 fn validate_bundle_name(errors: &mut ErrorList, bundle: &Value, _: &FieldPath<'_>) {
     let name = text(&bundle["metadata"], "name");
     let signer = text(&bundle["spec"], "signerName");
-    let prefix = if signer.is_empty() { String::new() } else { format!("{}:", signer.replace('/', ":")) };
-    let messages = match name.strip_prefix(&prefix) {
+    errors.add_invalid(&FieldPath::new("metadata.name"), name, bundle_name_errors(name, signer));
+}
+
+fn bundle_name_errors(name: &str, signer: &str) -> Vec<String> {
+    if signer.is_empty() {
+        if name.contains(':') {
+            return vec!["ClusterTrustBundle without signer name must not have \":\" in its name".to_owned()];
+        }
+        return names::dns1123_subdomain(name);
+    }
+
+    // A name cannot contain a slash, so the bundles of `example.com/signer` start with `example.com:signer:`.
+    let prefix = format!("{}:", signer.replace('/', ":"));
+    match name.strip_prefix(&prefix) {
+        Some(rest) => names::dns1123_subdomain(rest),
         None => {
             vec![format!("ClusterTrustBundle for signerName {signer} must be named with prefix {prefix}")]
         }
-        Some(_) if signer.is_empty() && name.contains(':') => {
-            vec!["ClusterTrustBundle without signer name must not have \":\" in its name".to_owned()]
-        }
-        Some(rest) => names::dns1123_subdomain(rest),
-    };
-    errors.add_invalid(&FieldPath::new("metadata.name"), name, messages);
+    }
 }
 
 fn validate_trust_anchors(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {

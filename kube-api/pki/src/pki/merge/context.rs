@@ -12,6 +12,11 @@ use crate::pki::{Identity, is_signed_by};
 /// The number of hexadecimal digits of the CA's hash that follow an entry's name.
 const NAME_SUFFIX_DIGITS: usize = 6;
 
+/// A kubeconfig lacks one of the entries that a context needs.
+#[derive(Debug, thiserror::Error)]
+#[error("no cluster or no user")]
+struct MissingEntry;
+
 /// A cluster and a user with inline credentials. The CA identifies their entries in other kubeconfigs.
 #[derive(Debug)]
 pub struct KubeconfigContext {
@@ -27,7 +32,7 @@ impl KubeconfigContext {
         let config = parse(text)?;
         let (Some([cluster, ..]), Some([user, ..])) = (config.clusters.as_deref(), config.users.as_deref())
         else {
-            return Err(KubeconfigError("no cluster or no user".into()));
+            return Err(KubeconfigError(MissingEntry.into()));
         };
 
         Ok(Self {

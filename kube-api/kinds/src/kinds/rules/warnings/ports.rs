@@ -10,8 +10,10 @@ use serde_json::Value;
 use super::pod::{ContainerPath, containers};
 use super::{list, text};
 
-/// The maximum number of duplicate port warnings, and of equal ports compared with each other.
-const MAX_PORT_WARNINGS: usize = 100;
+/// The number of warnings about a pod, of any sort, after which no more ports are checked.
+const MAX_WARNINGS: usize = 100;
+/// The maximum number of earlier ports that a port is compared with, which keeps the time linear.
+const MAX_COMPARED_PORTS: usize = 100;
 
 /// One entry of a container's `ports`. It is displayed as its field path.
 struct ContainerPort<'v> {
@@ -47,7 +49,7 @@ pub(super) fn warn_duplicates(warnings: &mut Vec<String>, spec: &Value, spec_pat
     let mut by_number_and_protocol: BTreeMap<_, Vec<&ContainerPort<'_>>> = BTreeMap::new();
     let mut by_name = BTreeMap::new();
     for port in &ports {
-        if warnings.len() >= MAX_PORT_WARNINGS {
+        if warnings.len() >= MAX_WARNINGS {
             return;
         }
 
@@ -58,7 +60,7 @@ pub(super) fn warn_duplicates(warnings: &mut Vec<String>, spec: &Value, spec_pat
                 warnings.push(format!("{port}: {conflict} port definition with {other}"));
             }
         }
-        if earlier.len() < MAX_PORT_WARNINGS {
+        if earlier.len() < MAX_COMPARED_PORTS {
             earlier.push(port);
         }
 

@@ -26,8 +26,10 @@ const STATUS_PATH: &FieldPath<'static> = &FieldPath::new("status");
 /// The minimum distance in seconds between `beginRefreshAt` and each end of the certificate's validity period.
 const REFRESH_MARGIN_SECONDS: i64 = 600;
 
-fn terminal_condition(status: &Value) -> &str {
-    items(status, "conditions").first().map_or("", |condition| text(condition, "type"))
+/// Returns the type of the request's only condition; `None` while the signer has not decided.
+fn terminal_condition(status: &Value) -> Option<&str> {
+    let condition = items(status, "conditions").first()?;
+    condition["type"].as_str().filter(|ty| !ty.is_empty())
 }
 
 fn validate_status_update(new: &Value, old: &Value) -> Vec<FieldError> {
@@ -36,22 +38,28 @@ fn validate_status_update(new: &Value, old: &Value) -> Vec<FieldError> {
     if new_status == old_status {
         return Vec::new();
     }
-    if !terminal_condition(old_status).is_empty() {
+    if terminal_condition(old_status).is_some() {
         return reject_status("immutable after PodCertificateRequest is issued, denied, or failed");
     }
 
-    let has_other_fields =
-        new_status.as_object().is_some_and(|status| status.keys().any(|key| key != "conditions"));
-    match terminal_condition(new_status) {
-        "Issued" => validate_issued(new_status, &old["spec"]).0,
-        _ if !has_other_fields => Vec::new(),
-        "" => {
-            reject_status("status is immutable unless transitioning to \"Issued\", \"Denied\", or \"Failed\"")
-        }
-        _ => reject_status(
-            "non-condition status fields must be empty when denying or failing the PodCertificateRequest",
-        ),
+    let condition = terminal_condition(new_status);
+    if condition == Some("Issued") {
+        return validate_issued(new_status, &old["spec"]).0;
     }
+
+    // All other fields describe the certificate, so only an issued request may have them.
+    let has_certificate_fields =
+        new_status.as_object().is_some_and(|status| status.keys().any(|key| key != "conditions"));
+    if !has_certificate_fields {
+        return Vec::new();
+    }
+
+    let detail = if condition.is_some() {
+        "non-condition status fields must be empty when denying or failing the PodCertificateRequest"
+    } else {
+        "status is immutable unless transitioning to \"Issued\", \"Denied\", or \"Failed\""
+    };
+    reject_status(detail)
 }
 
 fn reject_status(detail: &str) -> Vec<FieldError> {

@@ -62,6 +62,7 @@ fn validate_rule_resources(errors: &mut ErrorList, rule: &Value, path: &FieldPat
             continue;
         }
         let Some((name, subresource)) = resource.split_once('/') else {
+            // As upstream, only the last such entry counts: `["pods", "*"]` is valid, and `["*", "pods"]` is not.
             has_plain_resource = resource != "*";
             continue;
         };
