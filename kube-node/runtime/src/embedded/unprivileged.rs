@@ -1,5 +1,7 @@
 //! Adapts a container's OCI spec to a runtime that is itself in a user namespace.
 
+use std::fmt;
+
 use kube_node_host::oci::{NamespaceKind, Spec, User};
 use kube_node_host::user_namespace::{IdMap, UserNamespace};
 
@@ -9,9 +11,25 @@ pub(super) enum UnmappedId {
     #[error(
         "{kind} {id} does not exist in this node's user namespace, which has only root: it needs newuidmap and subordinate IDs"
     )]
-    OnlyRoot { kind: &'static str, id: u32 },
+    OnlyRoot { kind: IdKind, id: u32 },
     #[error("{kind} {id} does not exist in this node's user namespace, whose IDs end at {last}")]
-    OutOfRange { kind: &'static str, id: u32, last: u32 },
+    OutOfRange { kind: IdKind, id: u32, last: u32 },
+}
+
+/// Whether an ID is a UID or a GID.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum IdKind {
+    User,
+    Group,
+}
+
+impl fmt::Display for IdKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::User => "user",
+            Self::Group => "group",
+        })
+    }
 }
 
 /// Rejects IDs that the namespace lacks, and changes the mounts that the kernel would refuse.
@@ -39,14 +57,14 @@ fn adapt_user(user: &mut User, namespace: &UserNamespace) -> Result<(), Unmapped
         user.additional_gids.clear();
     }
 
-    check_id("user", user.uid, &namespace.uids)?;
+    check_id(IdKind::User, user.uid, &namespace.uids)?;
     for gid in &user.additional_gids {
-        check_id("group", *gid, &namespace.gids)?;
+        check_id(IdKind::Group, *gid, &namespace.gids)?;
     }
-    check_id("group", user.gid, &namespace.gids)
+    check_id(IdKind::Group, user.gid, &namespace.gids)
 }
 
-fn check_id(kind: &'static str, id: u32, map: &IdMap) -> Result<(), UnmappedId> {
+fn check_id(kind: IdKind, id: u32, map: &IdMap) -> Result<(), UnmappedId> {
     if map.contains(id) {
         return Ok(());
     }

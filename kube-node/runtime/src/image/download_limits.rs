@@ -1,6 +1,6 @@
 //! Limits concurrent layer downloads, such that a registry that hangs delays no pull from another.
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
+use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
 use super::weak_map::WeakValueMap;
 
@@ -21,11 +21,11 @@ impl Default for DownloadLimits {
 }
 
 impl DownloadLimits {
-    /// Waits for a permit to download from `registry`. There always is one, because the semaphore is never closed.
-    pub(super) async fn acquire(&self, registry: &str) -> Option<OwnedSemaphorePermit> {
+    /// Waits for a permit to download from `registry`.
+    pub(super) async fn acquire(&self, registry: &str) -> Result<OwnedSemaphorePermit, AcquireError> {
         let permits =
             self.by_registry.get_or_insert_with(registry, || Semaphore::new(MAX_DOWNLOADS_PER_REGISTRY));
-        permits.acquire_owned().await.ok()
+        permits.acquire_owned().await
     }
 
     /// Returns a permit to extract a layer while it downloads. Without one, it is extracted afterwards.

@@ -54,13 +54,16 @@ impl ImageStore {
         let trash = self.temp_path("garbage");
 
         // No pull can lease the layer between the check and the rename.
-        let renamed = self.leases().run_if_unused(name, || {
+        let attempt = self.leases().run_if_unused(name, || {
             if self.is_layer_referenced(name) {
-                return false;
+                return None;
             }
-            fs::rename(dir, &trash).is_ok()
+            Some(fs::rename(dir, &trash))
         });
-        if renamed != Some(true) {
+        // No rename was attempted if a pull or an image still needs the layer.
+        let Some(renamed) = attempt.flatten() else { return };
+        if let Err(error) = renamed {
+            tracing::debug!(layer = name, %error, "failed to move an unused layer aside, leaving it for the next collection");
             return;
         }
 

@@ -15,8 +15,8 @@ use super::store::ImageStore;
 /// The interval between scans of the import directory.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Maps each file in the import directory to its fingerprint.
-type ImportDirSnapshot = BTreeMap<PathBuf, String>;
+/// Maps each file in the import directory to its fingerprint, or to `None` if that cannot be read.
+type ImportDirSnapshot = BTreeMap<PathBuf, Option<String>>;
 
 /// An exclusive lock on importing from an image store's `images/` directory. While it is held,
 /// [`ImageStore::open`] skips the directory and returns immediately.
@@ -107,7 +107,7 @@ impl ImportFolder {
             let path = entry.path();
             if path.is_file() || path.is_dir() {
                 // An entry without a fingerprint is listed too, so that its import reports the error.
-                let fingerprint = source_fingerprint(&path).unwrap_or_default();
+                let fingerprint = source_fingerprint(&path).ok();
                 snapshot.insert(path, fingerprint);
             }
         }

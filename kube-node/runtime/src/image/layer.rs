@@ -33,7 +33,7 @@ use self::entry::TarEntryWriter;
 pub(super) use self::owners::restore_owners;
 use self::pipe::ChunkWriter;
 pub(super) use self::stream::is_zstd;
-use self::stream::{HashingReader, MAX_LAYER_BYTES, decompress};
+use self::stream::{ArchiveDigest, HashingReader, MAX_LAYER_BYTES, decompress};
 use self::tree::LayerTree;
 pub(crate) use self::tree::clean;
 use super::disk_space::DiskSpaceGuard;
@@ -86,23 +86,26 @@ pub(super) fn extract(
         let written = write_entries(archive, target, limits);
         let decoded = decoder.join().map_err(|_| io::Error::other("uncompressing panicked"))?;
 
-        match (decoded, written) {
-            (Ok((diff_id, bytes)), Ok(implicit_dirs)) => Ok(ExtractedLayer { diff_id, bytes, implicit_dirs }),
-            // When the decompressing or the writing thread fails, the other sees a closed pipe. Report the
-            // root cause instead.
-            (Err(error), _) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
-            (_, Err(error)) | (Err(error), _) => Err(error),
-        }
+        // When one thread fails, the other sees a closed pipe, so only the first failure is reported.
+        let ArchiveDigest { diff_id, bytes } = match decoded {
+            Ok(digest) => digest,
+            // The writer has stopped reading, so its error is the cause.
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
+                return Err(written.err().unwrap_or(error));
+            }
+            Err(error) => return Err(error),
+        };
+        Ok(ExtractedLayer { diff_id, bytes, implicit_dirs: written? })
     })
 }
 
-/// Decompresses `source` into the pipe. Returns the digest and the size of the uncompressed archive.
+/// Decompresses `source` into the pipe, and hashes the uncompressed archive.
 fn decode_into(
     source: impl Read,
     sink: ChunkWriter,
     limits: MemoryLimits,
     cancel: &CancellationToken,
-) -> io::Result<(String, u64)> {
+) -> io::Result<ArchiveDigest> {
     let source = BufReader::with_capacity(CHUNK_BYTES, source);
     let mut plain = HashingReader::new(decompress(source, limits.zstd_window_log)?);
     sink.fill_from(&mut plain, cancel)?;

@@ -301,7 +301,7 @@ impl StagedLayer {
     ) -> io::Result<Self> {
         let mut archive = BufReader::new(archive);
         let is_zstd = layer::is_zstd(archive.fill_buf()?);
-        let _zstd_slot = if is_zstd { store.zstd_slots().acquire(archive.get_mut())? } else { None };
+        let _zstd_slot = if is_zstd { Some(store.zstd_slots().acquire(archive.get_mut())?) } else { None };
 
         let dir = ScratchDir::create(path)?;
         let error = match layer::extract(archive, dir.path(), store.memory_limits(), cancel) {

@@ -26,20 +26,19 @@ impl ZstdSlots {
 
     /// Takes a free slot, or else waits for the download and then for a slot. Blocks the thread, which must be one
     /// of tokio's blocking pool.
-    pub(super) fn acquire(&self, archive: &mut impl LayerArchive) -> io::Result<Option<SemaphorePermit<'_>>> {
+    pub(super) fn acquire(&self, archive: &mut impl LayerArchive) -> io::Result<SemaphorePermit<'_>> {
         if let Ok(slot) = self.streaming.try_acquire() {
-            return Ok(Some(slot));
+            return Ok(slot);
         }
 
         archive.wait_until_complete()?;
 
         // A slot may have become free during the download.
         if let Ok(slot) = self.streaming.try_acquire() {
-            return Ok(Some(slot));
+            return Ok(slot);
         }
 
-        // Acquiring cannot fail, because the semaphore is never closed.
-        Ok(Handle::current().block_on(self.downloaded.acquire()).ok())
+        Handle::current().block_on(self.downloaded.acquire()).map_err(io::Error::other)
     }
 }
 
@@ -66,10 +65,10 @@ mod tests {
     async fn last_zstd_slot_is_for_a_complete_download() {
         let test = || {
             let slots = ZstdSlots::new(2);
-            let _streaming = slots.acquire(&mut Stalled).unwrap().unwrap();
+            let _streaming = slots.acquire(&mut Stalled).unwrap();
             assert_eq!(slots.acquire(&mut Stalled).unwrap_err().kind(), io::ErrorKind::TimedOut);
 
-            let _last = slots.acquire(&mut io::empty()).unwrap().unwrap();
+            let _last = slots.acquire(&mut io::empty()).unwrap();
             assert_eq!(slots.downloaded.available_permits(), 0);
         };
         tokio::task::spawn_blocking(test).await.unwrap();

@@ -5,6 +5,11 @@ use std::path::PathBuf;
 use ipnet::IpNet;
 use kube_node_seam::{Error, Result};
 
+/// The datagram size that every IPv4 host must accept (RFC 791).
+const MIN_MTU: u32 = 576;
+/// The size of the largest IPv4 packet.
+const MAX_MTU: u32 = 65_535;
+
 /// The configuration of a [`RoutedNetwork`](super::RoutedNetwork).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NetworkConfig {
@@ -40,8 +45,8 @@ impl NetworkConfig {
     /// # Errors
     /// Returns [`Error::Invalid`] naming the invalid field.
     pub fn validate(&self) -> Result<()> {
-        if !(576..=65_535).contains(&self.mtu) {
-            return Err(Error::Invalid(format!("mtu: {} is not between 576 and 65535", self.mtu)));
+        if !(MIN_MTU..=MAX_MTU).contains(&self.mtu) {
+            return Err(Error::Invalid(format!("mtu: {} is not between {MIN_MTU} and {MAX_MTU}", self.mtu)));
         }
         if self.name.is_empty() || !self.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
         {

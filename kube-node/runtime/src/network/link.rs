@@ -24,6 +24,7 @@ pub use lan::Lan;
 pub(super) use message::{address, destination, ip, route, set_link_up};
 use message::{link, neighbour};
 pub(super) use restore::HostVeth;
+pub(super) use sysctl::AcceptRa;
 
 /// The MAC address of every host-side veth. Each pair is its own L2 segment, so the addresses need not be unique.
 const HOST_MAC: [u8; 6] = [0xee; 6];
@@ -32,6 +33,13 @@ pub(super) const LOOPBACK: u32 = 1;
 const LINK_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Enough polls for two seconds, since the kernel may defer a link's state change by up to a second.
 const MAX_LINK_POLLS: u32 = 2000;
+
+/// A sandbox's ID with the name of its host-side veth.
+#[derive(Debug)]
+pub(super) struct SandboxVeth {
+    pub(super) sandbox: String,
+    pub(super) interface: String,
+}
 
 /// A pod's veth pair.
 #[derive(Clone, Debug)]
@@ -49,9 +57,10 @@ impl VethPair {
 
     /// Builds the message that creates the veth pair, with the peer directly in the pod's network namespace.
     fn create_message(&self, netns: &File) -> Message {
-        let mut peer = link(0, &self.interface, self.mtu, self.host.pod_mac());
+        let mut peer = link(&self.interface, self.mtu, self.host.pod_mac());
         peer.attributes.push(LinkAttribute::NetNsFd(netns.as_raw_fd()));
-        let mut host = link(0, &self.host.interface, self.mtu, HOST_MAC);
+
+        let mut host = link(&self.host.interface, self.mtu, HOST_MAC);
         host.attributes.push(LinkAttribute::LinkInfo(vec![
             LinkInfo::Kind(InfoKind::Veth),
             LinkInfo::Data(InfoData::Veth(vec![InfoVeth::Peer(peer)])),
@@ -130,11 +139,11 @@ impl HostNetns {
         Ok(index.is_some())
     }
 
-    /// Takes `(host veth name, sandbox ID)` pairs and returns the sandboxes whose veth no longer exists.
-    pub(super) fn sandboxes_without_veth(&self, veths: Vec<(String, String)>) -> Result<Vec<String>> {
+    /// Returns the IDs of the sandboxes whose veth no longer exists.
+    pub(super) fn sandboxes_without_veth(&self, veths: Vec<SandboxVeth>) -> Result<Vec<String>> {
         let routes = self.route_socket()?;
         let mut gone = Vec::new();
-        for (interface, sandbox) in veths {
+        for SandboxVeth { sandbox, interface } in veths {
             if routes.interface_index(&interface).map_err(Error::io(format!("find {interface}")))?.is_none() {
                 gone.push(sandbox);
             }

@@ -10,18 +10,20 @@ use kube_node_seam::{Error, Result};
 use serde::{Deserialize, Serialize};
 
 use super::family::IpFamily;
-use super::link::HostNetns;
+use super::link::{AcceptRa, HostNetns};
 
 /// The host settings that the pod network changed, stored next to the IP leases.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct HostNetworkChanges {
     /// Whether IPv4 forwarding was originally off.
-    forwarding: bool,
+    #[serde(rename = "forwarding")]
+    enabled_ipv4_forwarding: bool,
     /// Set if IPv6 forwarding was originally off. Lists the interfaces that had `accept_ra=1`.
     ipv6_forwarding: Option<Vec<String>>,
     /// Whether the conntrack CLOSE_WAIT timeout was originally the kernel default.
-    close_wait: bool,
+    #[serde(rename = "close_wait")]
+    raised_close_wait: bool,
     /// The pod CIDRs that have an `unreachable` route.
     ranges: Vec<IpNet>,
 }
@@ -54,7 +56,7 @@ impl HostNetworkChanges {
         let before = Self::read(state_dir);
         let mut updated = before.clone();
         if needs_forwarding(host, IpFamily::V4, ranges)? {
-            updated.forwarding = true;
+            updated.enabled_ipv4_forwarding = true;
         }
         if updated.ipv6_forwarding.is_none() && needs_forwarding(host, IpFamily::V6, ranges)? {
             updated.ipv6_forwarding = Some(host.interfaces_accepting_ra()?);
@@ -74,7 +76,7 @@ impl HostNetworkChanges {
         if !host.has_default_close_wait() {
             return Ok(());
         }
-        Self { close_wait: true, ..Self::read(state_dir) }.write(state_dir)?;
+        Self { raised_close_wait: true, ..Self::read(state_dir) }.write(state_dir)?;
         host.raise_close_wait()
     }
 
@@ -93,19 +95,20 @@ impl HostNetworkChanges {
         for range in &changes.ranges {
             host.remove_unreachable_route(*range)?;
         }
-        if changes.forwarding {
+        if changes.enabled_ipv4_forwarding {
             host.disable_forwarding(IpFamily::V4)?;
         }
         // The conntrack module may not be loaded after a reboot.
-        if changes.close_wait
+        if changes.raised_close_wait
             && let Err(error) = host.reset_close_wait()
         {
             tracing::debug!(%error, "conntrack timeout not restored");
         }
         if let Some(interfaces) = &changes.ipv6_forwarding {
             host.disable_forwarding(IpFamily::V6)?;
-            host.set_accept_ra(interfaces, "1")?;
+            host.set_accept_ra(interfaces, AcceptRa::UnlessForwarding)?;
         }
+
         match fs::remove_file(record_path(state_dir)) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
                 Err(Error::io("remove the record of host changes")(error))

@@ -23,15 +23,23 @@ pub(super) enum ShimConnectionKind {
     Streams(u64),
 }
 
+/// The lifecycle of a connection, which only moves forward.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Open,
+    /// The connection ends once its output buffer is flushed.
+    Draining,
+    /// The peer is gone, too slow or has sent a malformed frame, so the queued output is discarded.
+    Dead,
+}
+
 #[derive(Debug)]
 pub(super) struct ShimConnection {
     socket: UnixStream,
     input: Vec<u8>,
     output: Vec<u8>,
     pub(super) role: ShimConnectionKind,
-    /// Whether to close the connection once the output buffer is flushed.
-    pub(super) closing: bool,
-    pub(super) dead: bool,
+    state: State,
 }
 
 impl ShimConnection {
@@ -42,8 +50,7 @@ impl ShimConnection {
             input: Vec::new(),
             output: Vec::new(),
             role: ShimConnectionKind::Control,
-            closing: false,
-            dead: false,
+            state: State::Open,
         })
     }
 
@@ -61,31 +68,47 @@ impl ShimConnection {
     }
 
     pub(super) fn is_finished(&self) -> bool {
-        self.dead || (self.closing && self.output.is_empty())
+        match self.state {
+            State::Open => false,
+            State::Draining => self.output.is_empty(),
+            State::Dead => true,
+        }
+    }
+
+    /// Ends the connection once the queued output has been sent.
+    pub(super) fn close_after_flush(&mut self) {
+        if self.state == State::Open {
+            self.state = State::Draining;
+        }
+    }
+
+    /// Ends the connection without waiting for the queued output.
+    pub(super) fn disconnect(&mut self) {
+        self.state = State::Dead;
     }
 
     pub(super) fn send_bytes(&mut self, bytes: &[u8]) {
-        if self.dead {
+        if self.state == State::Dead {
             return;
         }
         self.output.extend_from_slice(bytes);
         self.flush();
         if self.output.len() > DISCONNECT_BYTES {
-            self.dead = true;
+            self.disconnect();
         }
     }
 
     /// Sends `bytes` with a file descriptor. That cannot be queued, so a peer that is not reading is disconnected.
     pub(super) fn send_with_descriptor(&mut self, bytes: &[u8], passed: BorrowedFd<'_>) {
         if !self.output.is_empty() {
-            self.dead = true;
+            self.disconnect();
             return;
         }
 
         match descriptor::send(&self.socket, bytes, passed) {
             // The descriptor went with the first byte, so the rest can be queued as usual.
             Ok(sent) => self.send_bytes(bytes.get(sent..).unwrap_or_default()),
-            Err(_) => self.dead = true,
+            Err(_) => self.disconnect(),
         }
     }
 
@@ -97,14 +120,14 @@ impl ShimConnection {
         while !self.output.is_empty() {
             match self.socket.write(&self.output) {
                 Ok(0) => {
-                    self.dead = true;
+                    self.disconnect();
                     return;
                 }
                 Ok(n) => drop(self.output.drain(..n)),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(_) => {
-                    self.dead = true;
+                    self.disconnect();
                     return;
                 }
             }
@@ -135,7 +158,7 @@ impl ShimConnection {
     pub(super) fn next_frame(&mut self) -> Option<(FrameKind, Vec<u8>)> {
         let header: [u8; HEADER_LEN] = self.input.get(..HEADER_LEN)?.try_into().ok()?;
         let Some((kind, length)) = protocol::parse_header(header) else {
-            self.dead = true;
+            self.disconnect();
             return None;
         };
         let payload = self.input.get(HEADER_LEN..HEADER_LEN + length)?.to_vec();

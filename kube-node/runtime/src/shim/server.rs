@@ -174,7 +174,7 @@ impl ShimServer {
             self.on_frame(id, kind, payload);
         }
         if peer_closed && let Some(conn) = self.conns.get_mut(&id) {
-            conn.dead = true;
+            conn.disconnect();
         }
     }
 
@@ -212,7 +212,7 @@ impl ShimServer {
                 task.conns.retain(|(id, _)| *id != conn);
                 if let Some(conn) = self.conns.get_mut(&conn) {
                     conn.send(&Frame::Exit(Exit { code: 0, signal: None, oom: false, at: Timestamp::now() }));
-                    conn.closing = true;
+                    conn.close_after_flush();
                 }
             }
             Frame::Resize(columns, rows) => {

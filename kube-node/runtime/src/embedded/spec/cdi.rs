@@ -1,5 +1,7 @@
 //! Applies the container edits of CDI devices to an OCI runtime spec.
 
+use std::num::NonZeroU32;
+
 use kube_node_host::oci;
 use kube_node_host::oci::{DeviceKind, Hooks, Spec, User};
 
@@ -85,10 +87,16 @@ fn identify(requested: &DeviceNode) -> Result<DeviceId, SpecError> {
         "b" => Some(DeviceKind::Block),
         other => return Err(SpecError::CdiDeviceType { path: path.clone(), kind: other.to_owned() }),
     };
+
+    // A number that the CDI spec omits is read as 0.
+    let major = NonZeroU32::new(requested.major);
+    let minor = NonZeroU32::new(requested.minor);
+
+    // With a type and a major number, the node is complete, and 0 counts as its real minor number.
     if let Some(kind) = kind
-        && requested.major != 0
+        && let Some(major) = major
     {
-        return Ok(DeviceId { kind, major: requested.major, minor: requested.minor });
+        return Ok(DeviceId { kind, major: major.get(), minor: requested.minor });
     }
 
     let on_host = devices::node(requested.host_path.as_ref().unwrap_or(path), path)?;
@@ -97,8 +105,8 @@ fn identify(requested: &DeviceNode) -> Result<DeviceId, SpecError> {
     }
     Ok(DeviceId {
         kind: on_host.kind,
-        major: if requested.major == 0 { on_host.major } else { requested.major },
-        minor: if requested.minor == 0 { on_host.minor } else { requested.minor },
+        major: major.map_or(on_host.major, NonZeroU32::get),
+        minor: minor.map_or(on_host.minor, NonZeroU32::get),
     })
 }
 

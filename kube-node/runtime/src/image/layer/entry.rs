@@ -17,7 +17,7 @@ use tar::{Entry, EntryType};
 use super::CHUNK_BYTES;
 use super::fields::{TarEntryMetadata, device, times};
 use super::sparse::{self, Extent};
-use super::tree::{LayerTree, clean};
+use super::tree::{DirMtime, LayerTree, clean};
 use super::xattrs::XattrWriter;
 use crate::image::disk_space::DiskSpaceGuard;
 
@@ -96,7 +96,7 @@ impl TarEntryWriter {
     ) -> io::Result<()> {
         let dir = self.tree.open_dir(path)?;
         self.apply_metadata(&dir, fields, pax_header)?;
-        self.tree.record_dir(path, Some(fields.mtime))
+        self.tree.record_dir(path, DirMtime::Fixed(fields.mtime))
     }
 
     fn write_file(

@@ -69,31 +69,47 @@ pub(super) fn layout(pax_header: &[u8], content: &mut impl Read, stored: u64) ->
 
 /// Reads a format 1.0 sparse map: a count and that many pairs, one number per line, padded to whole blocks.
 fn read_inline_map(content: &mut impl Read) -> io::Result<Vec<u64>> {
-    let mut numbers = Vec::new();
-    let mut line = Vec::new();
-    let mut block = [0; BLOCK];
-    loop {
-        content.read_exact(&mut block)?;
-        for byte in block {
-            if byte != b'\n' {
-                line.push(byte);
-                if line.len() > MAX_DIGITS {
-                    return Err(invalid());
-                }
-                continue;
+    let mut reader = InlineMapReader { content, block: [0; BLOCK], position: BLOCK };
+    let extent_count = reader.next_number()?;
+    if extent_count > MAX_EXTENTS {
+        return Err(invalid());
+    }
+    (0..2 * extent_count).map(|_| reader.next_number()).collect()
+}
+
+/// Reads an inline map in whole blocks, so that its padding is consumed and the file's data is not.
+struct InlineMapReader<R> {
+    content: R,
+    block: [u8; BLOCK],
+    /// The offset of the next unread byte in `block`.
+    position: usize,
+}
+
+impl<R: Read> InlineMapReader<R> {
+    fn next_number(&mut self) -> io::Result<u64> {
+        let mut digits = [0; MAX_DIGITS];
+        let mut length = 0;
+        loop {
+            let byte = self.next_byte()?;
+            if byte == b'\n' {
+                return parse_number(&digits[..length]);
             }
-
-            numbers.push(parse_number(&line)?);
-            line.clear();
-
-            let extent_count = numbers[0];
-            if extent_count > MAX_EXTENTS {
+            if length == MAX_DIGITS {
                 return Err(invalid());
             }
-            if numbers.len() as u64 == 1 + 2 * extent_count {
-                return Ok(numbers.split_off(1));
-            }
+            digits[length] = byte;
+            length += 1;
         }
+    }
+
+    fn next_byte(&mut self) -> io::Result<u8> {
+        if self.position == BLOCK {
+            self.content.read_exact(&mut self.block)?;
+            self.position = 0;
+        }
+        let byte = self.block[self.position];
+        self.position += 1;
+        Ok(byte)
     }
 }
 

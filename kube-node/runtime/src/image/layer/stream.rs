@@ -24,11 +24,19 @@ impl<R: Read> HashingReader<R> {
         Self { inner, hasher: Context::new(&SHA256), bytes: 0 }
     }
 
-    /// Reads to EOF and returns the digest (`sha256:…`) and the byte count.
-    pub(super) fn finish(mut self) -> io::Result<(String, u64)> {
+    /// Reads to EOF, so that the digest covers the whole archive.
+    pub(super) fn finish(mut self) -> io::Result<ArchiveDigest> {
         io::copy(&mut self, &mut io::sink())?;
-        Ok((format_digest(self.hasher.finish().as_ref()), self.bytes))
+        let diff_id = format_digest(self.hasher.finish().as_ref());
+        Ok(ArchiveDigest { diff_id, bytes: self.bytes })
     }
+}
+
+/// The digest and the size of an uncompressed archive.
+pub(super) struct ArchiveDigest {
+    /// The digest, as `sha256:…`.
+    pub(super) diff_id: String,
+    pub(super) bytes: u64,
 }
 
 impl<R: Read> Read for HashingReader<R> {

@@ -29,11 +29,23 @@ pub(super) struct LayerTree {
     parent: OwnedFd,
     /// The path of `parent`, relative to the root.
     parent_path: PathBuf,
-    /// Each directory's mtime, applied last because adding entries changes it. `None` marks a directory that
-    /// was created implicitly as a parent.
-    dir_mtimes: BTreeMap<PathBuf, Option<u64>>,
+    /// Each directory's mtime, applied last because adding entries changes it.
+    dir_mtimes: BTreeMap<PathBuf, DirMtime>,
     /// The remaining memory budget for directory paths, in bytes.
     remaining_bytes: usize,
+}
+
+/// The modification time that a directory ends up with.
+#[derive(Clone, Copy)]
+pub(super) enum DirMtime {
+    /// The directory is implicit: it has no archive entry, and inherits its metadata from the lower layers.
+    Inherited,
+    /// A time in seconds since the Unix epoch.
+    Fixed(u64),
+}
+
+impl DirMtime {
+    const UNIX_EPOCH: Self = Self::Fixed(0);
 }
 
 /// The type of an existing directory entry.
@@ -54,7 +66,7 @@ impl LayerTree {
             parent,
             parent_path: PathBuf::new(),
             // The root is implicit too, unless the archive has an entry for it.
-            dir_mtimes: BTreeMap::from([(PathBuf::new(), None)]),
+            dir_mtimes: BTreeMap::from([(PathBuf::new(), DirMtime::Inherited)]),
             remaining_bytes: dir_path_bytes,
         })
     }
@@ -103,12 +115,12 @@ impl LayerTree {
         match self.existing_entry(name)? {
             None => {
                 self.create_parent_dir(name)?;
-                self.record_dir(&path, None)?;
+                self.record_dir(&path, DirMtime::Inherited)?;
             }
             // A directory that replaces a whiteout inherits nothing from lower layers, so it gets an mtime.
             Some(ExistingEntryKind::Whiteout) => {
                 self.create_parent_dir(name)?;
-                self.record_dir(&path, Some(0))?;
+                self.record_dir(&path, DirMtime::UNIX_EPOCH)?;
             }
             Some(ExistingEntryKind::Directory | ExistingEntryKind::Other) => {}
         }
@@ -200,9 +212,9 @@ impl LayerTree {
         Ok(fsetxattr(dir, opaque_attribute(), b"y", XattrFlags::empty())?)
     }
 
-    /// Remembers a directory for [`finish`](Self::finish). Without an `mtime` it counts as implicit.
-    pub(super) fn record_dir(&mut self, dir: &Path, mtime: Option<u64>) -> io::Result<()> {
-        let size = dir.as_os_str().len() + size_of::<(PathBuf, Option<u64>)>();
+    /// Remembers a directory for [`finish`](Self::finish).
+    pub(super) fn record_dir(&mut self, dir: &Path, mtime: DirMtime) -> io::Result<()> {
+        let size = dir.as_os_str().len() + size_of::<(PathBuf, DirMtime)>();
         if size > self.remaining_bytes {
             return Err(io::Error::other("the layer has too many directories for this machine's memory"));
         }
@@ -216,12 +228,13 @@ impl LayerTree {
     pub(super) fn finish(mut self) -> io::Result<Vec<PathBuf>> {
         let mut implicit_dirs = Vec::new();
         for (path, mtime) in std::mem::take(&mut self.dir_mtimes).into_iter().rev() {
-            let Some(mtime) = mtime else {
-                implicit_dirs.push(path);
-                continue;
-            };
-            if let Some(dir) = self.open_dir_if_exists(&path)? {
-                futimens(dir, &times(mtime))?;
+            match mtime {
+                DirMtime::Inherited => implicit_dirs.push(path),
+                DirMtime::Fixed(seconds) => {
+                    if let Some(dir) = self.open_dir_if_exists(&path)? {
+                        futimens(dir, &times(seconds))?;
+                    }
+                }
             }
         }
         Ok(implicit_dirs)

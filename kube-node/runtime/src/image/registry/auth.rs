@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 
 use super::RegistryError;
 use super::challenge::AuthChallenge;
-use super::endpoint::RegistryEndpoint;
+use super::endpoint::{RegistryEndpoint, Resource};
 use super::redirect::{authority, is_redirect_allowed};
 use super::token::TokenRequest;
 use super::token_cache::{CachedAuthHeader, TokenCacheKey};
@@ -63,7 +63,7 @@ impl Credentials {
             Self::RegistryToken(secret) => ("token", secret.as_str()),
         };
         let is_secure = request_uri.scheme_str() == Some("https");
-        let repository_url = endpoint.url(is_secure, "", "");
+        let repository_url = endpoint.url(is_secure, Resource::Repository);
 
         TokenCacheKey {
             // After a redirect, the request goes to another host than the endpoint's.

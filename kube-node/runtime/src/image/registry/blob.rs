@@ -5,6 +5,7 @@ use http::{StatusCode, Uri, header::CONTENT_RANGE};
 use super::{
     BlobDownload, RegistryError, RepositoryClient,
     digest::DigestVerifier,
+    endpoint::Resource,
     response::RegistryResponse,
     retry::{Backoff, with_retries},
     transport::RegistryRequest,
@@ -19,7 +20,7 @@ impl RepositoryClient<'_> {
     pub(super) async fn fetch_config(&self, blob: &ManifestOrIndex) -> Result<Vec<u8>, RegistryError> {
         // This validates the digest before it becomes part of a request path.
         let verifier = DigestVerifier::require(&blob.digest)?;
-        let uri = self.uri("blobs", &blob.digest)?;
+        let uri = self.uri(Resource::Blob(&blob.digest))?;
 
         let bytes = with_retries(&self.transport.limits, || self.fetch_small_blob(&uri)).await?;
         verifier.verify(&bytes, &format!("blob {}", blob.digest))?;
@@ -66,8 +67,9 @@ impl RepositoryClient<'_> {
         download: &mut BlobDownload,
         supports_ranges: &mut bool,
     ) -> Result<(), RegistryError> {
-        let uri = self.uri("blobs", &download.digest)?;
-        let range_start = if *supports_ranges { download.received } else { 0 };
+        let uri = self.uri(Resource::Blob(&download.digest))?;
+        let is_range_request = *supports_ranges && download.received > 0;
+        let range_start = if is_range_request { Some(download.received) } else { None };
         let request = RegistryRequest { range_start, ..RegistryRequest::get(uri.clone()) };
         let mut response = self.send(request).await?;
 
@@ -75,7 +77,7 @@ impl RepositoryClient<'_> {
             StatusCode::PARTIAL_CONTENT if content_range_start(&response) == Some(download.received) => 0,
             // The server sends the whole blob, whose start is already in the file.
             StatusCode::OK => download.received,
-            StatusCode::PARTIAL_CONTENT | StatusCode::RANGE_NOT_SATISFIABLE if range_start > 0 => {
+            StatusCode::PARTIAL_CONTENT | StatusCode::RANGE_NOT_SATISFIABLE if is_range_request => {
                 *supports_ranges = false;
                 return Err(response.broken("cannot be resumed"));
             }

@@ -27,6 +27,10 @@ struct RawChallenge {
 }
 
 impl RawChallenge {
+    fn new(scheme: &str) -> Self {
+        Self { scheme: scheme.trim().to_lowercase(), params: BTreeMap::new() }
+    }
+
     /// Removes and returns a parameter. An empty one counts as absent.
     fn take(&mut self, name: &str) -> Option<String> {
         self.params.remove(name).filter(|value| !value.is_empty())
@@ -59,23 +63,23 @@ fn parse_line(line: &str) -> Vec<RawChallenge> {
     let mut challenges = Vec::new();
     for item in split_unquoted_commas(line) {
         // An item is `SCHEME`, `SCHEME NAME=VALUE`, or a further `NAME=VALUE` of the previous challenge.
-        let (words, value) = match item.split_once('=') {
-            Some((words, value)) => (words.trim(), Some(value.trim())),
-            None => (item.trim(), None),
-        };
-        let (scheme, name) = match words.rsplit_once(char::is_whitespace) {
-            Some((scheme, name)) => (scheme.trim(), name),
-            None if value.is_none() => (words, ""),
-            None => ("", words),
+        let Some((words, value)) = item.split_once('=') else {
+            // A word after the scheme is a `token68`, which neither supported scheme uses.
+            let words = item.trim();
+            let scheme = words.rsplit_once(char::is_whitespace).map_or(words, |(scheme, _)| scheme);
+            if !scheme.is_empty() {
+                challenges.push(RawChallenge::new(scheme));
+            }
+            continue;
         };
 
-        if !scheme.is_empty() {
-            challenges.push(RawChallenge { scheme: scheme.to_lowercase(), params: BTreeMap::new() });
+        let mut name = words.trim();
+        if let Some((scheme, first_name)) = name.rsplit_once(char::is_whitespace) {
+            challenges.push(RawChallenge::new(scheme));
+            name = first_name;
         }
-        if let Some(value) = value
-            && let Some(challenge) = challenges.last_mut()
-        {
-            challenge.params.insert(name.to_lowercase(), unquote(value));
+        if let Some(challenge) = challenges.last_mut() {
+            challenge.params.insert(name.to_lowercase(), unquote(value.trim()));
         }
     }
     challenges

@@ -1,5 +1,7 @@
 //! A registry or mirror endpoint that serves a repository. Does no I/O.
 
+use std::fmt;
+
 use http::Uri;
 
 use super::reference::ImageReference;
@@ -101,11 +103,33 @@ impl RegistryEndpoint {
 
     /// Returns the URL of a manifest or blob. The `ns` query parameter tells a mirror which origin registry
     /// is meant.
-    pub(super) fn url(&self, is_secure: bool, kind: &str, target: &str) -> String {
+    pub(super) fn url(&self, is_secure: bool, resource: Resource<'_>) -> String {
         let scheme = if is_secure { "https" } else { "http" };
         let Self { authority, prefix, repository, .. } = self;
         let query = self.mirrored.as_ref().map(|registry| format!("?ns={registry}")).unwrap_or_default();
-        format!("{scheme}://{authority}{prefix}/{repository}/{kind}/{target}{query}")
+        format!("{scheme}://{authority}{prefix}/{repository}/{resource}{query}")
+    }
+}
+
+/// The part of a repository that a URL names.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Resource<'a> {
+    /// The repository as a whole, which is what a token is issued for.
+    Repository,
+    /// A manifest or index, by tag or digest.
+    Manifest(&'a str),
+    /// A layer or an image config, by digest.
+    Blob(&'a str),
+}
+
+/// Prints the path below the repository.
+impl fmt::Display for Resource<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Repository => Ok(()),
+            Self::Manifest(target) => write!(f, "manifests/{target}"),
+            Self::Blob(digest) => write!(f, "blobs/{digest}"),
+        }
     }
 }
 

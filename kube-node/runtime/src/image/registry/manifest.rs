@@ -5,6 +5,7 @@ use http::{Method, StatusCode};
 use super::{
     RegistryError, RepositoryClient,
     digest::{DigestVerifier, is_digest},
+    endpoint::Resource,
     response::RegistryResponse,
     retry::with_retries,
     transport::RegistryRequest,
@@ -37,17 +38,18 @@ impl RepositoryClient<'_> {
         let limits = &self.transport.limits;
         let pinned_digest = if self.reference.has_digest() { Some(target) } else { None };
 
-        match with_retries(limits, || self.head_digest(target)).await {
+        let fetched = match with_retries(limits, || self.head_digest(target)).await {
             Ok(Some(reported)) => {
                 // The registry cannot override a digest in the reference.
                 let digest = pinned_digest.map_or(reported, str::to_owned);
-                Ok(ResolvedReference { digest, document: None })
+                return Ok(ResolvedReference { digest, document: None });
             }
-            Ok(None) => with_retries(limits, || self.fetch_manifest(target, pinned_digest)).await,
+            Ok(None) => with_retries(limits, || self.fetch_manifest(target, pinned_digest)).await?,
             // Only the response to a GET has a body that explains the rate limit.
-            Err(RegistryError::Busy { .. }) => self.fetch_manifest(target, pinned_digest).await,
-            Err(error) => Err(error),
-        }
+            Err(RegistryError::Busy { .. }) => self.fetch_manifest(target, pinned_digest).await?,
+            Err(error) => return Err(error),
+        };
+        Ok(ResolvedReference { digest: fetched.digest, document: Some(fetched.document) })
     }
 
     /// Fetches the manifest for the host platform, and the image config.
@@ -81,7 +83,7 @@ impl RepositoryClient<'_> {
     async fn fetch_by_digest(&self, digest: &str) -> Result<ManifestOrIndex, RegistryError> {
         let limits = &self.transport.limits;
         match with_retries(limits, || self.fetch_manifest(digest, Some(digest))).await {
-            Ok(fetched) => Ok(fetched.document.unwrap_or_default()),
+            Ok(fetched) => Ok(fetched.document),
             // The image exists, but one of the manifests it references is missing.
             Err(RegistryError::NotFound) => {
                 Err(RegistryError::Content(format!("content at {digest} not found")))
@@ -120,7 +122,7 @@ impl RepositoryClient<'_> {
         &self,
         target: &str,
         pinned_digest: Option<&str>,
-    ) -> Result<ResolvedReference, RegistryError> {
+    ) -> Result<FetchedManifest, RegistryError> {
         let response = self.send(self.manifest_request(Method::GET, target)?).await?;
         if !response.status().is_success() {
             return Err(response.into_error().await);
@@ -137,12 +139,19 @@ impl RepositoryClient<'_> {
         };
 
         let document = parse_manifest(&body, &digest)?;
-        Ok(ResolvedReference { digest, document: Some(document) })
+        Ok(FetchedManifest { digest, document })
     }
 
     fn manifest_request(&self, method: Method, target: &str) -> Result<RegistryRequest, RegistryError> {
-        Ok(RegistryRequest { method, uri: self.uri("manifests", target)?, accept: ACCEPT, range_start: 0 })
+        let uri = self.uri(Resource::Manifest(target))?;
+        Ok(RegistryRequest { method, uri, accept: Some(ACCEPT), range_start: None })
     }
+}
+
+/// A manifest or index with its digest.
+struct FetchedManifest {
+    digest: String,
+    document: ManifestOrIndex,
 }
 
 /// Returns whether a TLS server might have given this result to a plain HTTP request.

@@ -72,7 +72,7 @@ impl ImageReference {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::image::registry::endpoint::RegistryEndpoint;
+    use crate::image::registry::endpoint::{RegistryEndpoint, Resource};
 
     #[test]
     fn image_reference_maps_to_manifest_url() {
@@ -88,7 +88,7 @@ mod tests {
         ] {
             let found = ImageReference::parse(name).expect(name);
             let at = RegistryEndpoint::from_reference(&found);
-            let url = at.url(at.is_secure.unwrap_or_default(), "manifests", found.target());
+            let url = at.url(at.is_secure.unwrap_or_default(), Resource::Manifest(found.target()));
             assert_eq!(url, format!("{origin}/v2/{repository}/manifests/{target}"));
             assert_eq!(found.has_digest(), name.contains('@'));
         }

@@ -6,7 +6,7 @@ use http::{StatusCode, Uri};
 
 use super::auth::Credentials;
 use super::connect::speaks_tls;
-use super::endpoint::RegistryEndpoint;
+use super::endpoint::{RegistryEndpoint, Resource};
 use super::redirect::is_same_origin;
 use super::response::RegistryResponse;
 use super::token_cache::TokenCache;
@@ -26,9 +26,9 @@ pub(super) struct RepositoryClient<'a> {
 }
 
 impl RepositoryClient<'_> {
-    /// Returns the URI of the tag or digest `target`. `kind` is `manifests` or `blobs`.
-    pub(super) fn uri(&self, kind: &str, target: &str) -> Result<Uri, RegistryError> {
-        let url = self.endpoint.url(self.is_secure.load(Ordering::Relaxed), kind, target);
+    /// Returns the URI of a manifest or blob.
+    pub(super) fn uri(&self, resource: Resource<'_>) -> Result<Uri, RegistryError> {
+        let url = self.endpoint.url(self.is_secure.load(Ordering::Relaxed), resource);
         url.parse().map_err(|error| RegistryError::Content(format!("{url}: {error}")))
     }
 

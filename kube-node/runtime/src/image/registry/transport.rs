@@ -34,16 +34,16 @@ pub(super) struct RegistryRequest {
     /// The HTTP method: GET or HEAD.
     pub(super) method: Method,
     pub(super) uri: Uri,
-    /// The `Accept` header, or empty for any media type.
-    pub(super) accept: &'static str,
-    /// The start offset for a `Range` request, or 0 for the whole body.
-    pub(super) range_start: u64,
+    /// The `Accept` header, or `None` for any media type.
+    pub(super) accept: Option<&'static str>,
+    /// The start offset for a `Range` request, or `None` for the whole body.
+    pub(super) range_start: Option<u64>,
 }
 
 impl RegistryRequest {
     /// Creates a GET request for the whole body, in any media type.
     pub(super) fn get(uri: Uri) -> Self {
-        Self { method: Method::GET, uri, accept: "", range_start: 0 }
+        Self { method: Method::GET, uri, accept: None, range_start: None }
     }
 
     /// Builds the HTTP request for `uri`, which is this request's own or the target of a redirect.
@@ -53,11 +53,11 @@ impl RegistryRequest {
         authorization: Option<&HeaderValue>,
     ) -> Result<Request<Full<Bytes>>, RegistryError> {
         let mut request = Request::builder().method(&self.method).uri(uri);
-        if !self.accept.is_empty() {
-            request = request.header(ACCEPT, self.accept);
+        if let Some(accept) = self.accept {
+            request = request.header(ACCEPT, accept);
         }
-        if self.range_start > 0 {
-            request = request.header(RANGE, format!("bytes={}-", self.range_start));
+        if let Some(start) = self.range_start {
+            request = request.header(RANGE, format!("bytes={start}-"));
         }
         if let Some(header) = authorization {
             request = request.header(AUTHORIZATION, header);

@@ -36,9 +36,15 @@ pub(super) fn generation() -> Result<u32> {
 
 /// Returns whether firewalld filters forwarded packets in the network namespace of `socket`.
 pub(in crate::network) fn has_firewalld(socket: &NetnsSocket) -> bool {
-    nft::chains(socket).is_ok_and(|chains| {
-        chains.iter().any(|chain| chain.table == "firewalld" && chain.hook == NetfilterHook::Forward)
-    })
+    match nft::chains(socket) {
+        Ok(chains) => {
+            chains.iter().any(|chain| chain.table == "firewalld" && chain.hook == NetfilterHook::Forward)
+        }
+        Err(error) => {
+            tracing::debug!(%error, "failed to list the nftables chains, assuming that firewalld is not running");
+            false
+        }
+    }
 }
 
 impl DetectedFirewalls {

@@ -52,10 +52,20 @@ pub struct Firewall {
 /// The results that take commands to find out.
 #[derive(Debug, Default)]
 struct Cache {
+    /// The last sync, unless it has left work for the next one.
     last_sync: Option<LastSync>,
+    /// The traffic that firewalld's zones allow, or `None` if the table has nothing to restrict.
     zones: Option<ZoneRules>,
     /// The rules that firewalld had when `zones` was read.
     firewalld_rules: Option<TableRules>,
+}
+
+/// Whether the cached zones match firewalld's rules.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Freshness {
+    Current,
+    /// Reading the zones has failed or was put off, so the next sync must not be skipped.
+    Stale,
 }
 
 #[derive(Debug)]
@@ -167,49 +177,56 @@ impl Firewall {
 
         // The table comes first, since the rules accept nothing without it, and firewalld's too much.
         let observed = Observed::read(&self.config).await?;
-        let has_zones = self.read_zones(&mut cache, &observed, action).await;
+        let zones = self.refresh_zones(&mut cache, &observed, action).await;
         let desired = DesiredTable { config: self.config.clone(), zones: cache.zones.clone() };
         self.set_table(if observed.can_drop() { Some(desired) } else { None }).await?;
 
         // After a failure the next call tries again, even if the ruleset has not changed.
         let states = observed.reconcile(&self.config, action).await;
-        cache.last_sync = None;
-        if has_zones && states.iter().all(|state| state.failure().is_none()) {
-            cache.last_sync = Some(LastSync { generation, action, states: states.clone() });
-        }
+        let is_complete = zones == Freshness::Current && states.iter().all(|state| state.failure().is_none());
+        cache.last_sync =
+            if is_complete { Some(LastSync { generation, action, states: states.clone() }) } else { None };
         Ok(states)
     }
 
-    /// Reads firewalld's zones again if its rules have changed, and returns whether the cache is up to date.
-    async fn read_zones(&self, cache: &mut Cache, observed: &Observed, action: FirewallAction) -> bool {
+    /// Reads firewalld's zones into the cache again if its rules have changed.
+    async fn refresh_zones(
+        &self,
+        cache: &mut Cache,
+        observed: &Observed,
+        action: FirewallAction,
+    ) -> Freshness {
+        // The zones matter only while firewalld trusts the pods' interfaces, or is about to.
         let has_pods = observed.firewalld_has_pods(&self.config);
-        let is_used = has_pods || action == FirewallAction::Open;
-        if observed.nftables.firewalld.is_none() || !is_used {
+        let needs_zones = has_pods || action == FirewallAction::Open;
+        if observed.nftables.firewalld.is_none() || !needs_zones {
             cache.zones = None;
             cache.firewalld_rules = None;
-            return true;
+            return Freshness::Current;
         }
         if cache.firewalld_rules == observed.nftables.firewalld {
-            return true;
+            return Freshness::Current;
         }
+
         // Reading takes seconds, so after a reload the pods get their zone back first.
-        if !has_pods && cache.firewalld_rules.is_some() {
-            return false;
+        let were_zones_read = cache.firewalld_rules.is_some();
+        if !has_pods && were_zones_read {
+            return Freshness::Stale;
         }
 
         match firewalld::read_zones(&self.config.interface_prefix).await {
             Ok(zones) => {
                 cache.zones = zones;
                 cache.firewalld_rules.clone_from(&observed.nftables.firewalld);
-                true
+                Freshness::Current
             }
             Err(error) => {
                 tracing::debug!(%error, "failed to read firewalld's zones, retrying");
                 // Zones that were never read allow nothing.
-                if cache.firewalld_rules.is_none() {
+                if !were_zones_read {
                     cache.zones = Some(ZoneRules::default());
                 }
-                false
+                Freshness::Stale
             }
         }
     }

@@ -96,16 +96,21 @@ impl MarkTable {
             return self.repair();
         }
 
-        self.written.retain(|family, _| {
-            let sent = transaction(*family, |table| {
-                write_elements(table, *family, NftMessageType::DeleteElements, &changes.removed);
-                write_elements(table, *family, NftMessageType::NewElements, &changes.added);
-            });
-            if let Err(error) = &sent {
-                tracing::debug!(%error, "the firewall's table will be replaced");
+        for family in IpFamily::BOTH {
+            // An outdated table gets all its entries from the next repair.
+            if !self.written.contains_key(&family) {
+                continue;
             }
-            sent.is_ok()
-        });
+
+            let sent = transaction(family, |table| {
+                write_elements(table, family, NftMessageType::DeleteElements, &changes.removed);
+                write_elements(table, family, NftMessageType::NewElements, &changes.added);
+            });
+            if let Err(error) = sent {
+                tracing::debug!(%error, "the firewall's table will be replaced");
+                self.written.remove(&family);
+            }
+        }
         Ok(())
     }
 
@@ -181,8 +186,11 @@ fn transaction(family: IpFamily, fill: impl FnOnce(&mut TableMessages<'_>)) -> R
 }
 
 fn write_layout(table: &mut TableMessages<'_>, family: IpFamily, chains: &[Chain]) {
-    nft::write_set(table, NODE_SET, KeyType::Address(family), 1);
-    for (id, protocol) in (2..).zip(PROTOCOLS) {
+    // Each set needs an ID that is unique within the transaction.
+    const NODE_SET_ID: u32 = 1;
+
+    nft::write_set(table, NODE_SET, KeyType::Address(family), NODE_SET_ID);
+    for (id, protocol) in (NODE_SET_ID + 1..).zip(PROTOCOLS) {
         nft::write_set(table, port_set(protocol), KeyType::Port, id);
     }
 

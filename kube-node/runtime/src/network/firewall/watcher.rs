@@ -11,6 +11,7 @@ use kube::api::DynamicObject;
 use kube::{Client, Resource};
 use kube_ctrl_informer::{Event, Key, Source, Versioned, decode, seed_for};
 use kube_shared_base::next_poll;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep_until};
 
@@ -152,7 +153,23 @@ where
     })
 }
 
+/// The fields of a ServiceCIDR that the firewall reads.
+#[derive(Deserialize)]
+struct ServiceCidr {
+    spec: ServiceCidrSpec,
+}
+
+#[derive(Deserialize)]
+struct ServiceCidrSpec {
+    cidrs: Vec<String>,
+}
+
 fn read_service_cidr(object: &DynamicObject) -> Declaration {
-    let cidrs = object.data["spec"]["cidrs"].as_array().into_iter().flatten();
-    Declaration::of_service_cidrs(cidrs.filter_map(|cidr| cidr.as_str()))
+    match ServiceCidr::deserialize(&object.data) {
+        Ok(ServiceCidr { spec }) => Declaration::of_service_cidrs(spec.cidrs.iter().map(String::as_str)),
+        Err(error) => {
+            tracing::debug!(name = ?object.metadata.name, %error, "ignoring a ServiceCIDR without a list of CIDRs");
+            Declaration::default()
+        }
+    }
 }

@@ -108,7 +108,13 @@ fn next_hop_attributes(
         }
         (IpNet::V6(_), IpAddr::V6(_)) => {
             let (_, interface) = host.addresses().find(|(address, _)| *address == source)?;
-            let index = socket.interface_index(interface).ok()??;
+            let index = match socket.interface_index(interface) {
+                Ok(index) => index?,
+                Err(error) => {
+                    tracing::debug!(interface, %to, %error, "failed to find an interface, leaving out its fallback route");
+                    return None;
+                }
+            };
             if index == LOOPBACK { None } else { Some(vec![RouteAttribute::Oif(index)]) }
         }
         _ => None,

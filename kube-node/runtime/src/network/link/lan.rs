@@ -40,7 +40,7 @@ impl Lan {
         let lan = Self { namespace, gateway };
         let routes = NetnsSocket::open(Some(&lan.namespace()), NetlinkSubsystem::Routing)?;
 
-        let mut bridge = link(0, BRIDGE, MTU, mac(gateway.addr()));
+        let mut bridge = link(BRIDGE, MTU, mac(gateway.addr()));
         bridge.attributes.push(LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::Bridge)]));
         routes.execute(vec![NetlinkRequest::create(Message::NewLink(bridge))])?;
         routes.execute(lan.bring_up(require_interface(&routes, BRIDGE)?, gateway.addr()))?;
@@ -71,12 +71,12 @@ impl Lan {
         let node = NetnsSocket::open(None, NetlinkSubsystem::Routing)?;
         let bridge = require_interface(&gateway, BRIDGE)?;
 
-        let mut peer = link(0, NODE_INTERFACE, MTU, mac(ip));
+        let mut peer = link(NODE_INTERFACE, MTU, mac(ip));
         peer.attributes.push(LinkAttribute::NetNsFd(namespace.as_raw_fd()));
         let veth =
             vec![LinkInfo::Kind(InfoKind::Veth), LinkInfo::Data(InfoData::Veth(vec![InfoVeth::Peer(peer)]))];
         // The inverted IP gives the bridge's port a MAC address that differs from the node's.
-        let mut port = link(0, &port_name(ip), MTU, mac(!ip));
+        let mut port = link(&port_name(ip), MTU, mac(!ip));
         port.attributes.extend([LinkAttribute::Controller(bridge), LinkAttribute::LinkInfo(veth)]);
         gateway.execute(vec![NetlinkRequest::create(Message::NewLink(port))])?;
 

@@ -11,9 +11,9 @@ use netlink_packet_route::route::{
     RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
 };
 
-pub(super) fn link(index: u32, name: &str, mtu: u32, mac: [u8; 6]) -> LinkMessage {
+/// Describes a link to create. The kernel chooses its index.
+pub(super) fn link(name: &str, mtu: u32, mac: [u8; 6]) -> LinkMessage {
     let mut link = LinkMessage::default();
-    link.header.index = index;
     link.attributes = vec![
         LinkAttribute::IfName(name.to_owned()),
         LinkAttribute::Mtu(mtu),

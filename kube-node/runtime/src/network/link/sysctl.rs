@@ -13,6 +13,23 @@ use crate::network::netlink::run_in_netns;
 /// after a minute; kube-proxy raises this to an hour.
 const CLOSE_WAIT_SYSCTL: &str = "net/netfilter/nf_conntrack_tcp_timeout_close_wait";
 const DEFAULT_CLOSE_WAIT: &str = "60";
+const RAISED_CLOSE_WAIT: &str = "3600";
+
+/// The values of `accept_ra` with which an interface accepts IPv6 router advertisements.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::network) enum AcceptRa {
+    UnlessForwarding,
+    Always,
+}
+
+impl AcceptRa {
+    fn value(self) -> &'static str {
+        match self {
+            Self::UnlessForwarding => "1",
+            Self::Always => "2",
+        }
+    }
+}
 
 fn forwarding_sysctl(family: IpFamily) -> &'static str {
     if family == IpFamily::V4 { "net/ipv4/ip_forward" } else { "net/ipv6/conf/all/forwarding" }
@@ -55,7 +72,7 @@ impl HostNetns {
         if family == IpFamily::V6 {
             // With `accept_ra=1`, enabling forwarding would make the host lose the default route from router
             // advertisements.
-            self.set_accept_ra(&self.interfaces_accepting_ra()?, "2")?;
+            self.set_accept_ra(&self.interfaces_accepting_ra()?, AcceptRa::Always)?;
         }
         self.ensure_sysctl(forwarding_sysctl(family), "1")
     }
@@ -72,7 +89,7 @@ impl HostNetns {
     }
 
     pub(in crate::network) fn raise_close_wait(&self) -> Result<()> {
-        self.ensure_sysctl(CLOSE_WAIT_SYSCTL, "3600")
+        self.ensure_sysctl(CLOSE_WAIT_SYSCTL, RAISED_CLOSE_WAIT)
     }
 
     pub(in crate::network) fn reset_close_wait(&self) -> Result<()> {
@@ -97,10 +114,10 @@ impl HostNetns {
     }
 
     /// Sets `accept_ra` on the given interfaces, skipping those that no longer exist.
-    pub(in crate::network) fn set_accept_ra(&self, interfaces: &[String], value: &str) -> Result<()> {
+    pub(in crate::network) fn set_accept_ra(&self, interfaces: &[String], accept: AcceptRa) -> Result<()> {
         for name in interfaces {
             self.with_sysctl(&format!("net/ipv6/conf/{name}/accept_ra"), |file| {
-                match fs::write(file, value) {
+                match fs::write(file, accept.value()) {
                     Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
                     written => written,
                 }

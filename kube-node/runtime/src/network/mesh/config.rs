@@ -11,6 +11,9 @@ use kube_node_seam::{Error, Result};
 
 use crate::network::family::IpFamily;
 
+/// The maximum length of an interface name: Linux's `IFNAMSIZ`, without the final NUL.
+const MAX_NAME_BYTES: usize = 15;
+
 /// The method used to reach pods on other nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -196,9 +199,6 @@ impl MeshConfig {
 }
 
 fn check_interface_name(field: &str, name: &str) -> Result<()> {
-    /// Linux's `IFNAMSIZ`, without the final NUL.
-    const MAX_NAME_BYTES: usize = 15;
-
     let has_valid_characters =
         name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.'));
     if !(1..=MAX_NAME_BYTES).contains(&name.len()) || !has_valid_characters {
@@ -208,13 +208,15 @@ fn check_interface_name(field: &str, name: &str) -> Result<()> {
 }
 
 fn interface_name(name: &str, family: IpFamily) -> String {
-    match family {
-        IpFamily::V4 => name.to_owned(),
-        // A 15-character interface name is truncated to fit the IPv6 suffix `6`, and must still differ from the
-        // IPv4 interface's name.
-        IpFamily::V6 if name.get(14..) == Some("6") => format!("{name:.14}v"),
-        IpFamily::V6 => format!("{name:.14}6"),
+    if family == IpFamily::V4 {
+        return name.to_owned();
     }
+
+    // A name of the maximum length loses its last character to the suffix, and must still differ from the IPv4
+    // interface's name.
+    let stem = &name[..name.floor_char_boundary(MAX_NAME_BYTES - 1)];
+    let ipv6_name = format!("{stem}6");
+    if ipv6_name == name { format!("{stem}v") } else { ipv6_name }
 }
 
 #[cfg(test)]

@@ -23,26 +23,37 @@ pub(super) type HealthByNode = BTreeMap<String, PeerHealth>;
 pub(super) struct PeerHealth {
     direct: PathHealth,
     tunnel: PathHealth,
+    /// The remaining rounds for which the tunnel is kept. Counts down only while the direct route is not down.
     linger: u8,
+}
+
+/// The verdict of the probes on one path.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum PathState {
+    /// No probe has been answered, and too few have been lost for a verdict.
+    #[default]
+    Unknown,
+    Up,
+    Down,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct PathHealth {
-    /// `None` until the first verdict.
-    is_up: Option<bool>,
-    /// The number of consecutive probes that contradict `is_up`.
+    state: PathState,
+    /// The number of consecutive probes that contradict `state`.
     streak: u8,
 }
 
 impl PathHealth {
-    fn settled(is_up: bool) -> Self {
-        Self { is_up: Some(is_up), streak: 0 }
+    fn settled(state: PathState) -> Self {
+        Self { state, streak: 0 }
     }
 
     fn record(self, is_answered: bool) -> Self {
-        let is_first_answer = self.is_up.is_none() && is_answered;
-        if is_first_answer || self.is_up == Some(is_answered) || self.streak + 1 >= THRESHOLD {
-            Self::settled(is_answered)
+        let observed = if is_answered { PathState::Up } else { PathState::Down };
+        let is_first_answer = self.state == PathState::Unknown && is_answered;
+        if is_first_answer || self.state == observed || self.streak + 1 >= THRESHOLD {
+            Self::settled(observed)
         } else {
             Self { streak: self.streak + 1, ..self }
         }
@@ -52,7 +63,11 @@ impl PathHealth {
 impl PeerHealth {
     /// Returns the health that explains a fallback which an earlier process has made, so that a restart keeps it.
     pub(super) fn fallen_back() -> Self {
-        Self { direct: PathHealth::settled(false), tunnel: PathHealth::settled(true), linger: LINGER_ROUNDS }
+        Self {
+            direct: PathHealth::settled(PathState::Down),
+            tunnel: PathHealth::settled(PathState::Up),
+            linger: LINGER_ROUNDS,
+        }
     }
 
     pub(super) fn record(&mut self, path: Path, is_answered: bool) {
@@ -61,7 +76,7 @@ impl PeerHealth {
             return;
         }
         self.direct = self.direct.record(is_answered);
-        let is_down = self.is_up(Path::Direct) == Some(false);
+        let is_down = self.direct.state == PathState::Down;
         self.linger = if is_down { LINGER_ROUNDS } else { self.linger.saturating_sub(1) };
     }
 
@@ -76,8 +91,8 @@ impl PeerHealth {
         }
     }
 
-    pub(super) fn is_up(&self, path: Path) -> Option<bool> {
-        if path == Path::Direct { self.direct.is_up } else { self.tunnel.is_up }
+    pub(super) fn state(&self, path: Path) -> PathState {
+        if path == Path::Direct { self.direct.state } else { self.tunnel.state }
     }
 
     /// Returns whether a node with a direct route also needs a tunnel, to probe it or to receive from it.
@@ -88,8 +103,8 @@ impl PeerHealth {
     /// Chooses the path to a node on the same link. If no probe is answered the direct route stays: the node may
     /// only be down, or filter ICMP.
     pub(super) fn choose(&self) -> Path {
-        match (self.direct.is_up, self.tunnel.is_up) {
-            (Some(false), Some(true)) => Path::Tunnel,
+        match (self.direct.state, self.tunnel.state) {
+            (PathState::Down, PathState::Up) => Path::Tunnel,
             _ => Path::Direct,
         }
     }
@@ -97,13 +112,20 @@ impl PeerHealth {
     /// Returns whether the next probes may change the state of `path`.
     pub(super) fn is_changing(&self, path: Path) -> bool {
         let health = if path == Path::Direct { self.direct } else { self.tunnel };
-        health.is_up.is_none() || health.streak > 0
+        health.state == PathState::Unknown || health.streak > 0
     }
 
-    /// Returns everything that the routes and the node condition depend on.
-    pub(super) fn verdict(&self) -> impl PartialEq + use<> {
-        (self.direct.is_up, self.tunnel.is_up, self.needs_tunnel())
+    pub(super) fn verdict(&self) -> Verdict {
+        Verdict { direct: self.direct.state, tunnel: self.tunnel.state, needs_tunnel: self.needs_tunnel() }
     }
+}
+
+/// The part of a node's health that the routes and the node condition depend on.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Verdict {
+    direct: PathState,
+    tunnel: PathState,
+    needs_tunnel: bool,
 }
 
 #[cfg(test)]

@@ -38,6 +38,15 @@ pub(super) enum ChangeOutcome {
     ForeignRoute,
 }
 
+/// The forwarding state that the kernel has for the mesh.
+#[derive(Debug)]
+pub(super) struct KernelEntries {
+    /// The mesh's own routes, neighbour entries and FDB entries.
+    pub(super) entries: BTreeSet<ForwardingEntry>,
+    /// The pod CIDRs that have a route, of any metric, that the mesh did not create.
+    pub(super) foreign: BTreeSet<IpNet>,
+}
+
 /// A blocking rtnetlink client for one IP family.
 #[derive(Debug)]
 pub(super) struct RtnetlinkClient {
@@ -60,13 +69,23 @@ impl RtnetlinkClient {
                 reachability = message::parse_reachability(&route);
             }
         });
-        result.map_or(NodeIpReachability::Unreachable, |()| reachability)
+        // The kernel answers with an error if it has no route.
+        if let Err(error) = result {
+            tracing::debug!(%to, %error, "failed to look up the route to a node, treating it as unreachable");
+            return NodeIpReachability::Unreachable;
+        }
+        reachability
     }
 
     /// Returns whether an interface has the `NOARP` flag, as point-to-point links do.
     pub(super) fn is_noarp(&self, index: u32) -> bool {
-        let link = self.link(index).ok().flatten();
-        link.is_some_and(|link| link.header.flags.contains(LinkFlags::NoArp))
+        match self.link(index) {
+            Ok(link) => link.is_some_and(|link| link.header.flags.contains(LinkFlags::NoArp)),
+            Err(error) => {
+                tracing::debug!(%error, "failed to read an interface's flags, assuming that it uses ARP");
+                false
+            }
+        }
     }
 
     /// Lists this IP family's addresses with their interface indexes.
@@ -164,13 +183,12 @@ impl RtnetlinkClient {
         removed.map_err(Error::io(format!("remove interface {index}")))
     }
 
-    /// Returns the mesh's own routes, neighbour entries and FDB entries, and the `desired` CIDRs that already
-    /// have a route of any metric that the mesh did not create.
+    /// Lists the mesh's own entries, and the foreign routes to the `desired` CIDRs.
     pub(super) fn list_entries(
         &self,
         tunnel: Option<u32>,
         desired: &BTreeSet<IpNet>,
-    ) -> Result<(BTreeSet<ForwardingEntry>, BTreeSet<IpNet>)> {
+    ) -> Result<KernelEntries> {
         let mut found = BTreeSet::new();
         let mut foreign = BTreeSet::new();
         let mut routes = RouteMessage::default();
@@ -203,7 +221,7 @@ impl RtnetlinkClient {
             });
             result.map_err(Error::io("list routes and neighbours"))?;
         }
-        Ok((found, foreign))
+        Ok(KernelEntries { entries: found, foreign })
     }
 
     /// Adds, replaces or removes one route, neighbour entry or FDB entry.

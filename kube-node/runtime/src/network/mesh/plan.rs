@@ -7,7 +7,7 @@ use ipnet::IpNet;
 
 use super::cidr_validator::{PodCidrValidator, is_in_cluster_cidr};
 use super::entry::{ForwardingEntry, MacAddress, RouteDevice, TunnelDevice, VxlanDevice};
-use super::health::{HealthByNode, Path, PeerHealth};
+use super::health::{HealthByNode, Path, PathState, PeerHealth};
 use super::machine::{MeshPeer, MeshPeers};
 use super::probe::{self, Probe};
 use super::wireguard::{PublicKey, Roaming, WireGuardPeer, WireGuardPeers};
@@ -148,9 +148,12 @@ impl Planner<'_> {
             self.add_probes(node, &[Path::Direct]);
             return;
         }
+
+        // Each probe address is pinned to its path, so that both paths are probed whichever one the pods use.
         let end = self.add_vxlan_endpoint(node);
         self.plan.entries.insert(ForwardingEntry::TunnelRoute { to: end.into() });
         self.add_routes(&[probe::address(node.first_cidr, Path::Direct).into()], node_ip, direct);
+
         match health.choose() {
             Path::Direct => self.add_routes(&node.ranges, node_ip, direct),
             Path::Tunnel => self.add_routes(&node.ranges, end, RouteDevice::Tunnel),
@@ -184,11 +187,17 @@ impl Planner<'_> {
     /// Routes a node's pods into the tunnel even if it has no usable key, so that their packets are refused.
     fn add_wireguard(&mut self, node: &RemoteNode<'_>) {
         self.plan.entries.extend(node.ranges.iter().map(|to| ForwardingEntry::TunnelRoute { to: *to }));
-        match node.peer.annotations.public_key {
-            None => self.report(node, "it has published no WireGuard key"),
-            key if key == self.own.annotations.public_key => self.report(node, DUPLICATE_KEY),
-            Some(_) if self.is_foreign(node) => self.report(node, "another program routes its pod CIDR"),
-            Some(key) => self.add_wireguard_peer(node, key),
+
+        let Some(key) = node.peer.annotations.public_key else {
+            self.report(node, "it has published no WireGuard key");
+            return;
+        };
+        if self.own.annotations.public_key == Some(key) {
+            self.report(node, DUPLICATE_KEY);
+        } else if self.is_foreign(node) {
+            self.report(node, "another program routes its pod CIDR");
+        } else {
+            self.add_wireguard_peer(node, key);
         }
     }
 
@@ -221,7 +230,7 @@ impl Planner<'_> {
         let health = self.health_of(node);
         Roaming {
             candidates: addresses.into_iter().map(|address| SocketAddr::new(address, port)).collect(),
-            is_down: health.is_up(Path::Tunnel) == Some(false) && !health.is_changing(Path::Tunnel),
+            is_down: health.state(Path::Tunnel) == PathState::Down && !health.is_changing(Path::Tunnel),
         }
     }
 
@@ -238,7 +247,7 @@ impl Planner<'_> {
             let to = probe::address(node.first_cidr, path);
             self.plan.probes.push(Probe { node: node.name.to_owned(), path, from, to });
         }
-        if paths.iter().all(|path| health.is_up(*path) == Some(false)) {
+        if paths.iter().all(|path| health.state(*path) == PathState::Down) {
             self.report(node, &self.cause(node, paths));
         }
     }
@@ -332,18 +341,28 @@ impl Planner<'_> {
 
 /// Returns the bytes that a mode's tunnel adds to a packet.
 fn overhead(mode: Mode, family: IpFamily) -> u32 {
-    let ip_and_udp = if family == IpFamily::V4 { 28 } else { 48 };
+    const IPV4_HEADER: u32 = 20;
+    const IPV6_HEADER: u32 = 40;
+    const UDP_HEADER: u32 = 8;
+    const VXLAN_HEADER: u32 = 8;
+    const INNER_ETHERNET_HEADER: u32 = 14;
+    const WIREGUARD_DATA_HEADER: u32 = 16;
+    const WIREGUARD_AUTH_TAG: u32 = 16;
+
+    let ip_header = if family == IpFamily::V4 { IPV4_HEADER } else { IPV6_HEADER };
     match mode {
         Mode::Direct | Mode::None => 0,
-        // The VXLAN header and the inner Ethernet header.
-        Mode::Auto | Mode::Vxlan => ip_and_udp + 22,
-        // The header of a data message and its authentication tag.
-        Mode::WireGuard => ip_and_udp + 32,
+        Mode::Auto | Mode::Vxlan => ip_header + UDP_HEADER + VXLAN_HEADER + INNER_ETHERNET_HEADER,
+        Mode::WireGuard => ip_header + UDP_HEADER + WIREGUARD_DATA_HEADER + WIREGUARD_AUTH_TAG,
     }
 }
 
 /// Returns the largest pod MTU that fits every path over an underlay with the given MTU.
 pub(super) fn pod_mtu(mode: Mode, family: IpFamily, mtu: u32) -> u32 {
-    let min_mtu = if family == IpFamily::V4 { 576 } else { 1280 };
+    // Every host must accept packets of these sizes (RFC 791 and RFC 8200).
+    const MIN_IPV4_MTU: u32 = 576;
+    const MIN_IPV6_MTU: u32 = 1280;
+
+    let min_mtu = if family == IpFamily::V4 { MIN_IPV4_MTU } else { MIN_IPV6_MTU };
     mtu.saturating_sub(overhead(mode, family)).max(min_mtu)
 }

@@ -5,6 +5,7 @@ use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
+use super::health::PathState;
 use super::reconcile::SyncOutcome;
 use super::wireguard::PublicKey;
 use super::{DEGRADED_CONDITION, Mode};
@@ -76,7 +77,9 @@ impl Condition {
 
         let is_pending = outcomes.iter().any(|SyncOutcome { plan, .. }| {
             plan.probes.iter().any(|probe| {
-                plan.health.get(&probe.node).is_some_and(|health| health.is_up(probe.path).is_none())
+                plan.health
+                    .get(&probe.node)
+                    .is_some_and(|health| health.state(probe.path) == PathState::Unknown)
             })
         });
         if is_pending {
@@ -109,13 +112,21 @@ impl Published {
     /// Returns the strategic merge patch of the Node's status that turns `self` into `desired`, if they differ.
     /// Without a desired condition, the current one stays.
     pub(super) fn patch_to(&self, desired: &Self, now: Timestamp) -> Option<Value> {
-        let mut patch = annotations_patch(desired.annotations);
-        let new = match &desired.condition {
-            Some(new) if desired.condition != self.condition => new,
-            _ if self.annotations != desired.annotations => return Some(patch),
-            _ => return None,
-        };
+        let changed_condition =
+            desired.condition.as_ref().filter(|new| self.condition.as_ref() != Some(*new));
+        if changed_condition.is_none() && self.annotations == desired.annotations {
+            return None;
+        }
 
+        let mut patch = annotations_patch(desired.annotations);
+        if let Some(new) = changed_condition {
+            patch["status"] = json!({"conditions": [self.condition_patch(new, now)]});
+        }
+        Some(patch)
+    }
+
+    /// Returns the fields to merge into the condition. The transition time stays unless the status changes.
+    fn condition_patch(&self, new: &Condition, now: Timestamp) -> Value {
         let status = if new.is_degraded { "True" } else { "False" };
         let now = now.strftime("%FT%TZ").to_string();
         let mut condition = json!({
@@ -124,8 +135,7 @@ impl Published {
         if self.condition.as_ref().is_none_or(|old| old.is_degraded != new.is_degraded) {
             condition["lastTransitionTime"] = now.into();
         }
-        patch["status"] = json!({"conditions": [condition]});
-        Some(patch)
+        condition
     }
 }
 

@@ -7,7 +7,7 @@ use kube_node_seam::{Error, Result};
 
 use super::entry::{ForwardingEntry, ForwardingEntryChange, TunnelDevice, diff_entries};
 use super::health::HealthByNode;
-use super::kernel::{ChangeOutcome, RtnetlinkClient};
+use super::kernel::{ChangeOutcome, KernelEntries, RtnetlinkClient};
 use super::machine::{MeshPeer, MeshPeers};
 use super::plan::{DesiredRoutes, NodeIpReachability, Observed, plan};
 use super::rules::{MeshNftTable, rules};
@@ -80,7 +80,7 @@ impl<'a> Reconciler<'a> {
 
         let vxlan = self.kernel.tunnel_index(&self.config.vxlan_name(self.family))?;
         let ranges = peers.values().flat_map(|peer| &peer.ranges).copied().collect();
-        let (entries, foreign) = self.kernel.list_entries(vxlan, &ranges)?;
+        let KernelEntries { entries, foreign } = self.kernel.list_entries(vxlan, &ranges)?;
 
         // The firewall matters only for the probes of other nodes, so a single node skips the query.
         let filters_direct = peers.len() > 1 && self.is_firewalld_running();
@@ -153,7 +153,7 @@ impl<'a> Reconciler<'a> {
         let SyncOutcome { plan, result, failure, .. } = outcome;
         let desired: BTreeSet<_> = plan.entries.iter().filter_map(ForwardingEntry::pod_cidr).collect();
         // The entries are listed again because a tunnel that was replaced has taken its own along.
-        let (present, foreign) = self.kernel.list_entries(tunnel, &desired)?;
+        let KernelEntries { entries: present, foreign } = self.kernel.list_entries(tunnel, &desired)?;
         for step in diff_entries(&plan.entries, &present) {
             match self.kernel.apply_change(step, tunnel, &foreign) {
                 Ok(ChangeOutcome::Applied) if matches!(step, ForwardingEntryChange::Remove(_)) => {

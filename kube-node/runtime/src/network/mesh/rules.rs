@@ -46,12 +46,16 @@ impl MeshNftTable {
     pub(super) fn apply(&self, config: &MeshConfig, family: IpFamily, desired: DesiredRuleset) -> Result<()> {
         let mut applied = self.0.lock();
         let host = host_netns(config);
-        let is_unchanged = applied.as_ref() == Some(&desired);
-        if is_unchanged
-            && (desired.rules.is_empty() || filter::count_rules(&host, family, TABLE)? == desired.rules.len())
-        {
-            return Ok(());
+        if applied.as_ref() == Some(&desired) {
+            // Another program may have flushed the table since, which the number of its rules reveals.
+            let is_intact =
+                desired.rules.is_empty() || filter::count_rules(&host, family, TABLE)? == desired.rules.len();
+            if is_intact {
+                return Ok(());
+            }
         }
+
+        // The table's contents count as unknown until the change has succeeded, so that a failure is retried.
         *applied = None;
         if !desired.rules.is_empty() {
             let hooks: Vec<_> =
@@ -84,25 +88,31 @@ pub(super) fn rules(config: &MeshConfig, peers: &MeshPeers, plan: &DesiredRoutes
         _ => return DesiredRuleset::default(),
     };
     let family = IpFamily::from_address(own.address);
-    let cluster: Vec<IpNet> = match config.cluster_cidrs.as_slice() {
-        [] => peers.values().flat_map(|peer| &peer.ranges).copied().collect(),
-        ranges => family.filter_cidrs(ranges),
+
+    // Without a configured cluster CIDR, the nodes' pod CIDRs stand in for it.
+    let cluster: Vec<IpNet> = if config.cluster_cidrs.is_empty() {
+        peers.values().flat_map(|peer| &peer.ranges).copied().collect()
+    } else {
+        family.filter_cidrs(&config.cluster_cidrs)
     };
+
     let mut desired = DesiredRuleset::default();
     match plan.tunnel {
         Some(TunnelDevice::Vxlan(_)) => {
             let addresses: BTreeSet<_> = peers.values().map(|peer| peer.address).collect();
             desired.sets.push(AddressSet { name: NODE_IP_SET, addresses: addresses.into_iter().collect() });
-            desired.rules = direct_probe_guard(&config.vxlan_name(family), &own.ranges);
+
+            let tunnel = config.vxlan_name(family);
+            desired.rules = direct_probe_guard(&tunnel, &own.ranges);
             desired.rules.extend(vxlan_port_guard(family, config.port, &own.ranges, &cluster));
+
             // Replies to a socket that is bound to the node IP would bypass the tunnel.
-            let from_node_ip =
-                [nft::output_interface(&config.vxlan_name(family)), nft::source_in(own.address.into())];
-            desired
-                .rules
-                .push((NetfilterHook::Postrouting, [from_node_ip.concat(), nft::masquerade()].concat()));
+            let from_node_ip = nft::source_in(own.address.into());
+            let masquerade = [nft::output_interface(&tunnel), from_node_ip, nft::masquerade()].concat();
+            desired.rules.push((NetfilterHook::Postrouting, masquerade));
         }
         Some(TunnelDevice::WireGuard { .. }) => {
+            // Unlike the stand-in for the cluster CIDR, `remote_cidrs` has only pod CIDRs that passed validation.
             let remote = if config.cluster_cidrs.is_empty() { &plan.remote_cidrs } else { &cluster };
             desired.rules = wireguard_rules(&config.wireguard_name(family), &own.ranges, remote);
         }

@@ -44,17 +44,37 @@ pub(in crate::network) enum KeyType {
     Port,
 }
 
+impl KeyType {
+    /// Returns the number by which the `nft` tool knows this type.
+    fn nft_type_id(self) -> u32 {
+        const IPV4_ADDR: u32 = 7;
+        const IPV6_ADDR: u32 = 8;
+        const INET_SERVICE: u32 = 13;
+
+        match self {
+            Self::Address(IpFamily::V4) => IPV4_ADDR,
+            Self::Address(IpFamily::V6) => IPV6_ADDR,
+            Self::Port => INET_SERVICE,
+        }
+    }
+
+    fn size_in_bytes(self) -> u32 {
+        match self {
+            Self::Address(IpFamily::V4) => 4,
+            Self::Address(IpFamily::V6) => 16,
+            Self::Port => 2,
+        }
+    }
+}
+
 /// Writes the message that creates a set, unless it exists. `id` identifies the set within the transaction.
 pub(in crate::network) fn write_set(table: &mut TableMessages<'_>, name: &str, key: KeyType, id: u32) {
-    // The `nft` type IDs of `ipv4_addr`, `ipv6_addr` and `inet_service`, with their lengths.
-    let (kind, length) = match key {
-        KeyType::Address(IpFamily::V4) => (7, 4),
-        KeyType::Address(IpFamily::V6) => (8, 16),
-        KeyType::Port => (13, 2),
-    };
     table.message(NftMessageType::NewSet, flags::CREATE, |out| {
         out.string(SET_NAME, name);
-        expr::encode_u32s(out, &[(SET_KEY_TYPE, kind), (SET_KEY_LEN, length), (SET_ID, id)]);
+        expr::encode_u32s(
+            out,
+            &[(SET_KEY_TYPE, key.nft_type_id()), (SET_KEY_LEN, key.size_in_bytes()), (SET_ID, id)],
+        );
     });
 }
 

@@ -53,8 +53,9 @@ fn local_addresses(host: &HostNetns) -> io::Result<BTreeSet<IpAddr>> {
 }
 
 struct HostPortChange<'a> {
-    /// The protocol and number of each host port that was added or removed.
-    ports: BTreeSet<(u8, u16)>,
+    /// The UDP and SCTP host ports that were added or removed.
+    ports: BTreeSet<HostPort>,
+    /// The mappings after the change, each with its pod IP.
     current: &'a [(IpAddr, PortMapping)],
 }
 
@@ -63,23 +64,33 @@ impl<'a> HostPortChange<'a> {
         let added = current.iter().filter(|mapping| !before.contains(mapping));
         let removed = before.iter().filter(|mapping| !current.contains(mapping));
         let changed = added.chain(removed).filter(|(_, port)| port.protocol != Protocol::Tcp);
-        Self { ports: changed.map(|(_, port)| key(port)).collect(), current }
+        Self { ports: changed.map(|(_, port)| HostPort::of(port)).collect(), current }
     }
 
     /// Returns whether a flow to an address of this host ends anywhere but at the pod that has its port now.
     fn is_stale(&self, flow: &Flow) -> bool {
-        let port = (flow.protocol, flow.destination.port());
+        let port = HostPort { protocol: flow.protocol, number: flow.destination.port() };
         if !self.ports.contains(&port) {
             return false;
         }
         !self.current.iter().any(|(pod, mapping)| {
-            key(mapping) == port && flow.backend == SocketAddr::new(*pod, mapping.container_port)
+            HostPort::of(mapping) == port && flow.backend == SocketAddr::new(*pod, mapping.container_port)
         })
     }
 }
 
-fn key(port: &PortMapping) -> (u8, u16) {
-    (protocol_number(port.protocol), port.host_port)
+/// A port of the host, as conntrack identifies it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct HostPort {
+    /// The IP protocol number.
+    protocol: u8,
+    number: u16,
+}
+
+impl HostPort {
+    fn of(mapping: &PortMapping) -> Self {
+        Self { protocol: protocol_number(mapping.protocol), number: mapping.host_port }
+    }
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use super::{RoutedNetworkInner, RoutedNetworkState, conntrack};
 use crate::network::family::IpFamily;
 use crate::network::filter::{self, DesiredNftTable};
 use crate::network::lease::LeasedAddress;
-use crate::network::link::HostNetns;
+use crate::network::link::{HostNetns, SandboxVeth};
 
 // A host-side veth's name is a prefix and a hash in hex, which must fit in the 15 bytes that Linux allows.
 const INTERFACE_PREFIX_CHARS: usize = 4;
@@ -75,9 +75,15 @@ impl RoutedNetworkInner {
     /// Releases the IPs of sandboxes that vanished without being removed, for example in a reboot. A veth
     /// pair exists exactly as long as its sandbox's network namespace.
     pub(super) async fn release_stale_leases(&self, state: &mut RoutedNetworkState) -> Result<()> {
-        let leases = state.leases.iter().map(|(_, lease)| lease.sandbox.clone());
-        let attached = leases.filter(|sandbox| !state.adding.contains(sandbox));
-        let veths: Vec<_> = attached.map(|sandbox| (self.host_interface(&sandbox), sandbox)).collect();
+        let mut veths = Vec::new();
+        for (_, lease) in state.leases.iter() {
+            // A sandbox that is being added has its lease before its veth pair.
+            if !state.adding.contains(&lease.sandbox) {
+                let interface = self.host_interface(&lease.sandbox);
+                veths.push(SandboxVeth { sandbox: lease.sandbox.clone(), interface });
+            }
+        }
+
         let gone = self.on_host(move |host| host.sandboxes_without_veth(veths)).await?;
         for sandbox in gone {
             tracing::info!(sandbox, "released the IP address of a removed sandbox");

@@ -31,11 +31,21 @@ const MAX_OUTPUT_BYTES: usize = 1024;
 pub(super) struct OciState<'a> {
     pub(super) oci_version: &'a str,
     pub(super) id: &'a str,
-    pub(super) status: &'static str,
+    pub(super) status: OciStatus,
     pub(super) bundle: &'a Path,
     /// The container's process as the hook sees it, unless it has exited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) pid: Option<i32>,
+}
+
+/// A container's lifecycle stage, as the OCI runtime spec names it.
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum OciStatus {
+    Creating,
+    Created,
+    Running,
+    Stopped,
 }
 
 /// The node's network namespace, which the shim has left for the pod's. `None` for a `hostNetwork` pod. The shim
@@ -155,8 +165,13 @@ mod tests {
     #[test]
     fn hook_receives_state_and_reports_failure_and_timeout() {
         let dir = tempfile::tempdir().unwrap();
-        let state =
-            OciState { oci_version: "1.0.2", id: "c1", status: "creating", bundle: dir.path(), pid: Some(7) };
+        let state = OciState {
+            oci_version: "1.0.2",
+            id: "c1",
+            status: OciStatus::Creating,
+            bundle: dir.path(),
+            pid: Some(7),
+        };
         let file = dir.path().join("heard");
         let record_state = hook(&format!("read state; echo \"$state\" > {}", file.display()), None);
         run(&[record_state], &state).unwrap();

@@ -16,9 +16,14 @@ use crate::shim::sys;
 
 /// Replaces this process's session keyring. Needs `CAP_SYS_ADMIN` in its user namespace.
 pub(super) fn isolate(cgroup: &str) -> Result<()> {
-    if user_namespace::is_nested() && deny_access().is_ok() {
-        return Ok(());
+    if user_namespace::is_nested() {
+        // A failure is not reported, because a keyring of the container's own still keeps it from the node's.
+        let denied = deny_access();
+        if denied.is_ok() {
+            return Ok(());
+        }
     }
+
     // The keyring is named after the cgroup, so that exec processes share the container's.
     join(&CString::new(format!("_ses.{cgroup}")).during(|| "name the session keyring".into())?)
 }

@@ -18,17 +18,29 @@ use super::{ErrorContext, Result, SetupError};
 use crate::shim::sys::{MountAttrChange, MountRecursion, change_mount};
 
 /// The parsed options of a mount.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(super) struct MountOptions {
-    /// The `MOUNT_ATTR_*` flags for the top mount.
-    attributes: u32,
-    /// The `MOUNT_ATTR_*` flags that also apply to submounts.
-    recursive: u32,
+    /// The attributes of the top mount.
+    attributes: MountAttrFlags,
+    /// The attributes that also apply to submounts.
+    recursive_attributes: MountAttrFlags,
     pub(super) propagation: Option<Propagation>,
     /// Whether a bind mount is non-recursive, leaving out the source's submounts.
     non_recursive: bool,
     /// The filesystem-specific options.
     data: Vec<(String, Option<String>)>,
+}
+
+impl Default for MountOptions {
+    fn default() -> Self {
+        Self {
+            attributes: MountAttrFlags::empty(),
+            recursive_attributes: MountAttrFlags::empty(),
+            propagation: None,
+            non_recursive: false,
+            data: Vec::new(),
+        }
+    }
 }
 
 impl MountOptions {
@@ -56,12 +68,12 @@ impl MountOptions {
 
     fn add(&mut self, option: &str) {
         if let Some((_, attribute)) = Self::ATTRIBUTES.iter().find(|(name, _)| *name == option) {
-            self.attributes |= attribute.bits();
+            self.attributes |= *attribute;
             return;
         }
         match option {
             "bind" => self.non_recursive = true,
-            "rro" => self.recursive |= MountAttrFlags::MOUNT_ATTR_RDONLY.bits(),
+            "rro" => self.recursive_attributes |= MountAttrFlags::MOUNT_ATTR_RDONLY,
             "private" | "rprivate" => self.propagation = Some(Propagation::Private),
             "slave" | "rslave" => self.propagation = Some(Propagation::Slave),
             "shared" | "rshared" => self.propagation = Some(Propagation::Shared),
@@ -89,7 +101,7 @@ impl MountOptions {
 
     /// Whether the mount is read-only.
     pub(super) fn is_read_only(&self) -> bool {
-        (self.attributes | self.recursive) & MountAttrFlags::MOUNT_ATTR_RDONLY.bits() != 0
+        (self.attributes | self.recursive_attributes).contains(MountAttrFlags::MOUNT_ATTR_RDONLY)
     }
 }
 
@@ -136,7 +148,7 @@ pub(super) fn new_filesystem(kind: &str, source: &Path, options: &MountOptions) 
         }
     }
     fsconfig_create(&context)?;
-    let attributes = MountAttrFlags::from_bits_retain(options.attributes | options.recursive);
+    let attributes = options.attributes | options.recursive_attributes;
     Ok(fsmount(&context, FsMountFlags::FSMOUNT_CLOEXEC, attributes)?)
 }
 
@@ -173,16 +185,13 @@ pub(super) fn bind(
 
 fn change_tree(tree: &OwnedFd, options: &MountOptions) -> io::Result<()> {
     let propagation = propagation_flag(options.propagation.unwrap_or(Propagation::Private));
-    let all = MountAttrChange { attributes: options.recursive, propagation };
+    let all = MountAttrChange { attributes: options.recursive_attributes.bits(), propagation };
     change_mount(tree.as_fd(), MountRecursion::Recursive, all)?;
-    if options.attributes == 0 {
+
+    if options.attributes.is_empty() {
         return Ok(());
     }
-    change_mount(
-        tree.as_fd(),
-        MountRecursion::Single,
-        MountAttrChange { attributes: options.attributes, propagation: 0 },
-    )
+    add_attributes(tree.as_fd(), MountRecursion::Single, options.attributes)
 }
 
 /// Mounts a new filesystem at its destination.
@@ -250,24 +259,29 @@ mod tests {
 
     #[test]
     fn mount_options_parse_into_flags_propagation_and_data() {
+        let read_only = MountAttrFlags::MOUNT_ATTR_RDONLY;
         check(&["rbind", "rw"], &MountOptions::default());
         check(
             &["bind", "ro"],
-            &MountOptions { attributes: 1, non_recursive: true, ..MountOptions::default() },
+            &MountOptions { attributes: read_only, non_recursive: true, ..MountOptions::default() },
         );
         check(
             &["nosuid", "strictatime", "mode=755", "newinstance"],
             &MountOptions {
-                attributes: 0x22,
+                attributes: MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_STRICTATIME,
                 data: vec![("mode".into(), Some("755".into())), ("newinstance".into(), None)],
                 ..MountOptions::default()
             },
         );
         check(
             &["rbind", "rslave", "rro"],
-            &MountOptions { recursive: 1, propagation: Some(Propagation::Slave), ..MountOptions::default() },
+            &MountOptions {
+                recursive_attributes: read_only,
+                propagation: Some(Propagation::Slave),
+                ..MountOptions::default()
+            },
         );
-        assert!(MountOptions { recursive: 1, ..MountOptions::default() }.is_read_only());
+        assert!(MountOptions { recursive_attributes: read_only, ..MountOptions::default() }.is_read_only());
         assert!(!MountOptions::default().is_read_only());
     }
 }

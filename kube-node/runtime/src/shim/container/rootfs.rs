@@ -12,6 +12,7 @@ use rustix::process::{Pid, chdir, fchdir, getpid, pivot_root};
 use rustix::thread::CapabilitySet;
 
 use super::channel::{StartupChannel, StartupMessage};
+use super::hooks::OciStatus;
 use super::layers::LayersDir;
 use super::mounts::{self, MountOptions};
 use super::resolve::{PathKind, RootDir};
@@ -39,7 +40,7 @@ pub(super) struct RootfsConfig<'a> {
 
 impl RootfsConfig<'_> {
     /// Returns the OCI state that is passed to hooks.
-    pub(super) fn oci_state(&self, status: &'static str, pid: Pid) -> hooks::OciState<'_> {
+    pub(super) fn oci_state(&self, status: OciStatus, pid: Pid) -> hooks::OciState<'_> {
         let pid = Some(pid.as_raw_pid());
         hooks::OciState { oci_version: &self.spec.oci_version, id: self.id, status, bundle: self.bundle, pid }
     }
@@ -80,7 +81,7 @@ pub(super) fn enter(plan: &RootfsConfig<'_>, channel: &StartupChannel) -> Result
         channel.receive_outcome()?;
     }
     // The `createContainer` hooks are host binaries, which are out of reach after the pivot.
-    hooks::run(&spec.hooks.create_container, &plan.oci_state("creating", getpid()))?;
+    hooks::run(&spec.hooks.create_container, &plan.oci_state(OciStatus::Creating, getpid()))?;
 
     switch_root(&root, spec).during(|| "change the root".into())?;
     Ok(terminal)

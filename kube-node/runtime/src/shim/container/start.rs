@@ -12,7 +12,7 @@ use rustix::process::{getpid, umask};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use super::channel::StartupChannel;
-use super::hooks::{NodeNamespaces, OciState};
+use super::hooks::{NodeNamespaces, OciState, OciStatus};
 use super::program::{self, ContainerProcess};
 use super::rootfs::{self, RootfsConfig};
 use super::spawn::spawn;
@@ -70,7 +70,8 @@ pub(in crate::shim) fn run_poststop_hooks(node: &NodeNamespaces, id: &str, bundl
     if let Ok(spec) = read_spec(bundle)
         && !spec.hooks.poststop.is_empty()
     {
-        let state = OciState { oci_version: &spec.oci_version, id, status: "stopped", bundle, pid: None };
+        let state =
+            OciState { oci_version: &spec.oci_version, id, status: OciStatus::Stopped, bundle, pid: None };
         node.notify(&spec.hooks.poststop, &state);
     }
 }
@@ -114,9 +115,9 @@ fn run(
             Ok(child_stdio)
         },
         |channel, child_stdio| init_container(channel, plan, program, child_stdio),
-        |pid| plan.node.run(&plan.spec.hooks.create_runtime, &plan.oci_state("creating", pid)),
+        |pid| plan.node.run(&plan.spec.hooks.create_runtime, &plan.oci_state(OciStatus::Creating, pid)),
     )?;
-    plan.node.notify(&plan.spec.hooks.poststart, &plan.oci_state("running", spawned.pid));
+    plan.node.notify(&plan.spec.hooks.poststart, &plan.oci_state(OciStatus::Running, spawned.pid));
     shim_stdio.into_launched(spawned)
 }
 
@@ -185,6 +186,6 @@ fn init_container(
     }
     // `startContainer` hooks are container binaries, so they run under the container's seccomp filter.
     program.install_filter_now()?;
-    hooks::run(hooks, &plan.oci_state("created", getpid()))?;
+    hooks::run(hooks, &plan.oci_state(OciStatus::Created, getpid()))?;
     program::execute(channel, process, None)
 }

@@ -59,7 +59,7 @@ impl ShimServer {
             for (conn, _) in &task.conns {
                 if let Some(conn) = self.conns.get_mut(conn) {
                     conn.send(&Frame::Exit(exit));
-                    conn.closing = true;
+                    conn.close_after_flush();
                 }
             }
         }

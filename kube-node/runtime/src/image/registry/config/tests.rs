@@ -1,6 +1,7 @@
 use kube_node_seam::image_name::normalize;
 
 use super::*;
+use crate::image::registry::endpoint::Resource;
 
 const FILE: &str = r#"
 mirrors:
@@ -35,7 +36,7 @@ fn mirrors_are_listed_before_origin_registry() {
         let check = |image, expected: &[&str]| {
             let urls = endpoints(&registries, image)
                 .into_iter()
-                .map(|at| at.url(at.is_secure.unwrap_or_default(), "blobs", "x"));
+                .map(|at| at.url(at.is_secure.unwrap_or_default(), Resource::Blob("x")));
             assert_eq!(Vec::from_iter(urls), expected);
         };
         check(

@@ -17,11 +17,16 @@ const FIREWALL_NAME: &str = "firewalld";
 /// Performs `action` for the interfaces whose names start with `prefix`, and returns firewalld's resulting state.
 /// `has_interfaces` tells whether its rules cover those interfaces already.
 pub(super) async fn reconcile(prefix: &str, has_interfaces: bool, action: FirewallAction) -> FirewallState {
-    match action {
-        FirewallAction::Open if !has_interfaces => trust_interfaces(prefix).await,
-        FirewallAction::Close if has_interfaces => distrust_interfaces(prefix).await,
-        _ if has_interfaces => open_state(),
-        _ => blocked_state(prefix, None),
+    if has_interfaces {
+        match action {
+            FirewallAction::Open | FirewallAction::Inspect => open_state(),
+            FirewallAction::Close => distrust_interfaces(prefix).await,
+        }
+    } else {
+        match action {
+            FirewallAction::Open => trust_interfaces(prefix).await,
+            FirewallAction::Inspect | FirewallAction::Close => blocked_state(prefix, None),
+        }
     }
 }
 

@@ -101,7 +101,8 @@ impl Section {
         let mut sections: Vec<Self> = Vec::new();
         for line in listing.lines() {
             let Some(first_word) = line.split_whitespace().next() else { continue };
-            if line.starts_with(first_word) {
+            let is_heading = !line.starts_with(char::is_whitespace);
+            if is_heading {
                 sections.push(Self { name: first_word.to_owned(), ..Self::default() });
                 continue;
             }
@@ -144,8 +145,14 @@ impl Section {
         let mut pending = vec![self];
         while let Some(section) = pending.pop() {
             ports.extend(section.words("ports").filter_map(port_range));
-            let unseen = section.own_services().filter(|name| seen.insert(*name));
-            pending.extend(unseen.filter_map(|name| services.get(name)));
+
+            // Each service is visited once, so that services which include each other do not loop.
+            for name in section.own_services() {
+                let is_new = seen.insert(name);
+                if is_new && let Some(service) = services.get(name) {
+                    pending.push(service);
+                }
+            }
         }
         ports
     }
@@ -192,13 +199,18 @@ impl RichRule {
         }
     }
 
-    /// Returns the part of a zone's origin that the rule applies to.
+    /// Returns the part of a zone's origin that the rule applies to, or `None` if they are disjoint.
     fn origin_within(&self, zone: &Origin) -> Option<Origin> {
-        match (zone, self.source) {
-            (_, None) => Some(zone.clone()),
-            (Origin::Network(network), Some(source)) if source.contains(network) => Some(zone.clone()),
-            (Origin::Network(network), Some(source)) if !network.contains(&source) => None,
-            (_, Some(source)) => Some(Origin::Network(source)),
+        let Some(source) = self.source else { return Some(zone.clone()) };
+        let Origin::Network(network) = zone else { return Some(Origin::Network(source)) };
+
+        // Two CIDRs overlap only if one contains the other, and then the smaller one is their intersection.
+        if source.contains(network) {
+            Some(Origin::Network(*network))
+        } else if network.contains(&source) {
+            Some(Origin::Network(source))
+        } else {
+            None
         }
     }
 }

@@ -32,15 +32,20 @@ impl WireGuardClient {
             .map_err(Error::io("open a generic netlink socket"))?;
         let lookup = request(CONTROLLER, GET_FAMILY, 0, |out| out.string(FAMILY_NAME, "wireguard"));
         let mut id = None;
-        match (socket.request(lookup, |reply| id = message::array(reply.attributes(), FAMILY_ID)), id) {
-            (Ok(()), Some(id)) => Ok(Self { socket, family_id: u16::from_ne_bytes(id) }),
-            (Err(error), _) if error.kind() != io::ErrorKind::NotFound => {
-                Err(Error::io("look up WireGuard")(error))
-            }
-            _ => Err(Error::Failed(
+        let answered = socket.request(lookup, |reply| id = message::array(reply.attributes(), FAMILY_ID));
+        let family_id = match answered {
+            Ok(()) => id.map(u16::from_ne_bytes),
+            // The kernel knows no family of that name.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            Err(error) => return Err(Error::io("look up WireGuard")(error)),
+        };
+
+        let Some(family_id) = family_id else {
+            return Err(Error::Failed(
                 "the kernel has no WireGuard: install and load the module wireguard".to_owned(),
-            )),
-        }
+            ));
+        };
+        Ok(Self { socket, family_id })
     }
 
     /// Gives an interface this key and port and exactly these peers, and returns its public key. Peers that are

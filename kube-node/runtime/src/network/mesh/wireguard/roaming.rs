@@ -19,8 +19,12 @@ impl Roaming {
             return None;
         }
 
-        let mut from_current = self.candidates.iter().skip_while(|candidate| Some(**candidate) != current);
-        from_current.nth(1).or(self.candidates.first()).copied()
+        // The candidates are tried in a cycle, which starts over if the endpoint is unset or was learned.
+        let next = match self.candidates.iter().position(|candidate| Some(*candidate) == current) {
+            Some(index) => (index + 1) % self.candidates.len(),
+            None => 0,
+        };
+        self.candidates.get(next).copied()
     }
 }
 
