@@ -43,8 +43,16 @@ struct HeaderCondition {
 enum ExpectedValue {
     AlwaysOrNever,
     Exact(String),
-    /// An invalid pattern is `None`, and matches nothing.
-    Pattern(Option<PathRegex>),
+    Pattern(PathRegex),
+    /// The pattern does not compile, and matches nothing.
+    InvalidPattern,
+}
+
+/// The backend for which a header or a cookie asks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Choice {
+    Canary,
+    Main,
 }
 
 /// Whether an Ingress is a canary of another one, and so has no rules, hosts or certificates of its own.
@@ -74,20 +82,20 @@ impl CanaryPolicy {
     /// Whether a request goes to the canary. `sample` returns numbers that are evenly spread below 2³².
     pub(super) fn selects(&self, headers: &HeaderMap, sample: impl FnOnce() -> u64) -> bool {
         if let Some(header) = &self.header
-            && let Some(is_selected) = header.decide(headers)
+            && let Some(choice) = header.decide(headers)
         {
-            return is_selected;
+            return choice == Choice::Canary;
         }
-        if let Some(is_selected) = self.decide_by_cookie(headers) {
-            return is_selected;
+        if let Some(choice) = self.decide_by_cookie(headers) {
+            return choice == Choice::Canary;
         }
 
         // Scales the sample from `0..2³²` to `0..weight_total`.
-        let draw = (sample() * u64::from(self.weight_total)) >> 32;
+        let draw = (sample() * u64::from(self.weight_total)) >> u32::BITS;
         draw < u64::from(self.weight)
     }
 
-    fn decide_by_cookie(&self, headers: &HeaderMap) -> Option<bool> {
+    fn decide_by_cookie(&self, headers: &HeaderMap) -> Option<Choice> {
         let expected = self.cookie.as_ref()?;
         let (_, value) = cookies(headers).find(|(name, _)| name.eq_ignore_ascii_case(expected))?;
         always_or_never(value.as_bytes())
@@ -102,30 +110,32 @@ impl HeaderCondition {
         let pattern_key = "canary-by-header-pattern";
         let expected = match (reader.get_text("canary-by-header-value"), reader.get_text(pattern_key)) {
             (Some(value), _) => ExpectedValue::Exact(value.to_owned()),
-            (None, Some(_)) => {
-                ExpectedValue::Pattern(reader.get(pattern_key, |text| patterns.get_plain(text)))
-            }
+            (None, Some(_)) => match reader.get(pattern_key, |text| patterns.get_plain(text)) {
+                Some(pattern) => ExpectedValue::Pattern(pattern),
+                None => ExpectedValue::InvalidPattern,
+            },
             (None, None) => ExpectedValue::AlwaysOrNever,
         };
         Some(Self { names: [name, hyphenated], expected })
     }
 
     /// Returns `None` if the header leaves the decision to the cookie and the weight.
-    fn decide(&self, headers: &HeaderMap) -> Option<bool> {
+    fn decide(&self, headers: &HeaderMap) -> Option<Choice> {
         let value = self.names.iter().find_map(|name| headers.get(name))?.as_bytes();
-        match &self.expected {
-            ExpectedValue::AlwaysOrNever => always_or_never(value),
-            ExpectedValue::Exact(expected) if value == expected.as_bytes() => Some(true),
-            ExpectedValue::Pattern(Some(pattern)) if pattern.is_match(value) => Some(true),
-            ExpectedValue::Exact(_) | ExpectedValue::Pattern(_) => None,
-        }
+        let is_match = match &self.expected {
+            ExpectedValue::AlwaysOrNever => return always_or_never(value),
+            ExpectedValue::Exact(expected) => value == expected.as_bytes(),
+            ExpectedValue::Pattern(pattern) => pattern.is_match(value),
+            ExpectedValue::InvalidPattern => false,
+        };
+        if is_match { Some(Choice::Canary) } else { None }
     }
 }
 
-fn always_or_never(value: &[u8]) -> Option<bool> {
+fn always_or_never(value: &[u8]) -> Option<Choice> {
     match value {
-        b"always" => Some(true),
-        b"never" => Some(false),
+        b"always" => Some(Choice::Canary),
+        b"never" => Some(Choice::Main),
         _ => None,
     }
 }

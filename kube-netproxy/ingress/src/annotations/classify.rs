@@ -1,4 +1,7 @@
 //! Classifies the annotations of known ingress controllers.
+//!
+//! Ignoring an annotation that restricts access would expose the backends, so an Ingress with one that is not
+//! implemented is not served. Such annotations are recognized by keywords in their names.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
@@ -254,23 +257,27 @@ fn classify_implemented(name: &str, value: &str) -> Option<AnnotationCategory> {
 
 /// Classifies an annotation of any controller, if it decides whether plain HTTP is served.
 fn classify_redirect(prefix: &str, name: &str, value: &str) -> Option<AnnotationCategory> {
-    let category = match name {
-        "ssl-redirect" | "force-ssl-redirect" | "redirect-to-https" | "router.tls" if is_off(value) => {
-            AnnotationCategory::Irrelevant
-        }
-        "ssl-redirect" if !prefix.starts_with("alb.") => AnnotationCategory::RedirectWithTls,
-        "ssl-redirect" | "force-ssl-redirect" | "redirect-to-https" | "router.tls" => {
-            AnnotationCategory::Redirect
-        }
-        // GKE's FrontendConfig is where its redirect to HTTPS is turned on.
-        "v1beta1.frontendconfig" if !client_auth::is_unset(value) => AnnotationCategory::RedirectWithTls,
-        "router.entrypoints" if value.split(',').any(|port| port.trim() == "web") => {
-            AnnotationCategory::Irrelevant
-        }
-        _ if is_https_only(name, value) => AnnotationCategory::Redirect,
-        _ => return None,
-    };
-    Some(category)
+    let is_switch =
+        matches!(name, "ssl-redirect" | "force-ssl-redirect" | "redirect-to-https" | "router.tls");
+    if is_switch && is_off(value) {
+        return Some(AnnotationCategory::Irrelevant);
+    }
+    // `ssl-redirect` covers only the hosts of `spec.tls`, except that ALB's covers all.
+    if name == "ssl-redirect" && !prefix.starts_with("alb.") {
+        return Some(AnnotationCategory::RedirectWithTls);
+    }
+    // GKE's FrontendConfig is where its redirect to HTTPS is turned on.
+    if name == "v1beta1.frontendconfig" && !client_auth::is_unset(value) {
+        return Some(AnnotationCategory::RedirectWithTls);
+    }
+    // Traefik's entry point `web` is plain HTTP, which is served anyway.
+    if name == "router.entrypoints" && value.split(',').any(|entry_point| entry_point.trim() == "web") {
+        return Some(AnnotationCategory::Irrelevant);
+    }
+    if is_switch || is_https_only(name, value) {
+        return Some(AnnotationCategory::Redirect);
+    }
+    None
 }
 
 /// Whether an annotation that the proxy does not implement may restrict access.

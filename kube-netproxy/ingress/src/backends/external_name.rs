@@ -14,6 +14,7 @@ use super::backend::{Backend, TlsServerName};
 use super::destinations::BackendAddressAuthorizer;
 use super::lookups::ServiceLookups;
 use super::named::{CheckedBackend, NamedDestination, retain_allowed};
+use super::resolver::LookupError;
 use crate::resources::service::find_port;
 
 /// How long addresses are used before the name is resolved again, and how long after a failure.
@@ -79,18 +80,27 @@ impl ExternalHost {
         // The lock is held during the lookup, so that concurrent requests share one.
         let mut resolved = self.resolved.lock().await;
         if resolved.expires <= Instant::now() {
-            if let Ok(Some(backend)) = timeout(LOOKUP_TIMEOUT, self.lookup(settings)).await {
-                resolved.backend = Arc::new(backend);
-                resolved.expires = Instant::now() + REFRESH_INTERVAL;
-            } else {
-                tracing::debug!(host = self.destination.host, "failed to resolve an ExternalName's host");
-                resolved.expires = Instant::now() + RETRY_INTERVAL;
-            }
+            let host = self.destination.host.as_str();
+            let lifetime = match timeout(LOOKUP_TIMEOUT, self.lookup(settings)).await {
+                Ok(Ok(backend)) => {
+                    resolved.backend = Arc::new(backend);
+                    REFRESH_INTERVAL
+                }
+                Ok(Err(error)) => {
+                    tracing::debug!(host, %error, "failed to resolve an ExternalName's host");
+                    RETRY_INTERVAL
+                }
+                Err(_elapsed) => {
+                    tracing::debug!(host, "timed out resolving an ExternalName's host");
+                    RETRY_INTERVAL
+                }
+            };
+            resolved.expires = Instant::now() + lifetime;
         }
         Some((resolved.backend.clone(), permit))
     }
 
-    async fn lookup(&self, settings: &Backend) -> Option<Backend> {
+    async fn lookup(&self, settings: &Backend) -> Result<Backend, LookupError> {
         let found = self.destination.lookup(&self.destinations).await?;
         let mut backend = retain_allowed(found, |address| self.destinations.check_not_proxy(address)).backend;
 
@@ -103,6 +113,6 @@ impl ExternalHost {
         if settings.tls.is_some() {
             backend.tls = Some(TlsServerName::Host(self.destination.host.as_str().into()));
         }
-        Some(backend)
+        Ok(backend)
     }
 }

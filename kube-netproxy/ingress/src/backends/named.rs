@@ -7,6 +7,7 @@ use k8s_openapi::api::networking::v1::{IngressServiceBackend, ServiceBackendPort
 use super::backend::Backend;
 use super::destinations::{BackendAddressAuthorizer, BackendAddressDenied};
 use super::lookups::ServiceLookups;
+use super::resolver::LookupError;
 use crate::resources::service::ServiceWithSlices;
 
 /// A backend without the endpoints that the namespace may not reach.
@@ -57,13 +58,16 @@ impl NamedDestination {
     }
 
     /// Resolves the host with the node's resolver.
-    pub(crate) async fn lookup(&self, destinations: &BackendAddressAuthorizer) -> Option<Backend> {
+    pub(crate) async fn lookup(
+        &self,
+        destinations: &BackendAddressAuthorizer,
+    ) -> Result<Backend, LookupError> {
         let addresses = destinations.resolver().lookup(&self.namespace, &self.host, self.port).await?;
         let CheckedBackend { backend, refused } = self.check_addresses(addresses, destinations);
         if let Some(reason) = refused {
             tracing::debug!(namespace = self.namespace, host = self.host, %reason, "refused an address");
         }
-        Some(backend)
+        Ok(backend)
     }
 
     fn check_addresses(

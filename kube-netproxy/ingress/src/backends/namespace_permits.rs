@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinError;
 
 /// A semaphore with `PERMITS` permits for each namespace.
 #[derive(Debug, Default)]
@@ -23,16 +24,16 @@ impl<const PERMITS: usize> NamespacePermits<PERMITS> {
 }
 
 /// Runs work that waits for a blocking thread. The permit is held until the work ends, even if the caller gives up,
-/// since the thread cannot be interrupted. Returns `None` if it panics, as `spawn_blocking` does when no thread can start.
+/// since the thread cannot be interrupted. Fails if the work panics, as `spawn_blocking` does when no thread can start.
 pub(crate) async fn run_with_permit<T: Send + 'static>(
     permit: OwnedSemaphorePermit,
     work: impl Future<Output = T> + Send + 'static,
-) -> Option<T> {
+) -> Result<T, JoinError> {
     let task = tokio::spawn(async move {
         let _permit = permit;
         work.await
     });
-    task.await.ok()
+    task.await
 }
 
 #[cfg(test)]
@@ -46,7 +47,7 @@ mod tests {
         assert_eq!(["b", "a"].map(|namespace| permits.semaphore(namespace).available_permits()), [1, 0]);
 
         let semaphore = permits.semaphore("a");
-        assert_eq!(run_with_permit::<()>(permit, async { panic!("expected") }).await, None);
+        assert!(run_with_permit::<()>(permit, async { panic!("expected") }).await.unwrap_err().is_panic());
         assert_eq!(semaphore.available_permits(), 1);
     }
 }

@@ -11,6 +11,7 @@ use crate::backends::backend::{Backend, TlsServerName};
 use crate::backends::destinations::BackendAddressAuthorizer;
 use crate::backends::lookups::ServiceLookups;
 use crate::backends::named::{CheckedBackend, NamedDestination};
+use crate::backends::resolver::LookupError;
 use crate::protocol::host::normalize_host;
 use crate::resources::events::WarningEvent;
 
@@ -34,10 +35,12 @@ impl ExternalAuthServer {
         let lookups = &ServiceLookups { destinations: &destinations, ..*lookups };
 
         let (server, tls) = parse_server(url, ingress.namespace().unwrap_or_default());
+        // The short form `NAME.NAMESPACE` means a Service only if that exists, and is otherwise left to DNS.
         let fixed = server.fixed_backend(lookups).or_else(|| server.service_backend(&server.host, lookups));
         let Some(CheckedBackend { mut backend, refused }) = fixed else {
             return Self::Resolved { namespace: server.namespace, destinations };
         };
+
         let refusal = match refused {
             Some(cause) => Some(cause.to_string()),
             None => destinations.policy_denial(&backend.endpoints, "TCP"),
@@ -51,15 +54,16 @@ impl ExternalAuthServer {
         Self::Fixed(Arc::new(backend))
     }
 
-    pub(super) async fn backend(&self, url: &Uri) -> Option<Arc<Backend>> {
+    /// Returns the endpoints for one subrequest to `url`.
+    pub(super) async fn backend(&self, url: &Uri) -> Result<Arc<Backend>, LookupError> {
         let (namespace, destinations) = match self {
-            Self::Fixed(backend) => return Some(backend.clone()),
+            Self::Fixed(backend) => return Ok(backend.clone()),
             Self::Resolved { namespace, destinations } => (namespace, destinations),
         };
         let (server, tls) = parse_server(url, namespace.clone());
         let mut backend = server.lookup(destinations).await?;
         backend.tls = tls;
-        Some(Arc::new(backend))
+        Ok(Arc::new(backend))
     }
 }
 

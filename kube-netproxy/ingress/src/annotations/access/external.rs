@@ -2,20 +2,23 @@
 
 use std::time::Duration;
 
-use http::header::{CONTENT_LENGTH, EXPECT, HOST, SET_COOKIE, WWW_AUTHENTICATE};
+use http::header::{CONTENT_LENGTH, EXPECT, HOST, InvalidHeaderValue, SET_COOKIE, WWW_AUTHENTICATE};
+use http::uri::InvalidUri;
 use http::{HeaderMap, HeaderName, Method, Request, StatusCode, Uri};
 use hyper::body::Incoming;
 use k8s_openapi::api::networking::v1::Ingress;
+use tokio::time::error::Elapsed;
 
 use super::auth_server::ExternalAuthServer;
 use crate::annotations::reader::{invalid_annotation, nginx_annotation};
 use crate::annotations::template::{NginxTemplate, TemplateError, TemplateVariables};
 use crate::backends::backend::Backend;
 use crate::backends::lookups::ServiceLookups;
+use crate::backends::resolver::LookupError;
 use crate::forwarding::client_info::ClientConnectionState;
 use crate::forwarding::forwarded_headers::set_forwarding_headers;
 use crate::forwarding::response::{ProxyResponse, redirect_response, text_response};
-use crate::forwarding::upstream::{UpstreamBody, UpstreamResponse};
+use crate::forwarding::upstream::{UpstreamBody, UpstreamError, UpstreamResponse};
 use crate::protocol::headers::{
     convert_http_version, remove_spellings, reset_connection_header, strip_hop_by_hop,
 };
@@ -44,6 +47,23 @@ enum AuthUrlError {
     NotHttp,
     #[error("the server's name may vary only by $host, and only if every rule has an exact host")]
     ClientChoosesServer,
+}
+
+/// The reason why a subrequest got no verdict, which denies the client's request.
+#[derive(Debug, thiserror::Error)]
+enum SubrequestError {
+    #[error("the expanded URL is invalid: {0}")]
+    InvalidUrl(#[from] InvalidUri),
+    #[error("the expanded URL has no valid host")]
+    InvalidHost,
+    #[error("the original request cannot be described in a header: {0}")]
+    InvalidHeader(#[from] InvalidHeaderValue),
+    #[error("failed to resolve the server's name: {0}")]
+    Lookup(#[from] LookupError),
+    #[error("timed out resolving the server's name")]
+    LookupTimeout(#[from] Elapsed),
+    #[error("the server did not respond: {0:?}")]
+    NoResponse(UpstreamError),
 }
 
 /// The external authentication settings from `auth-url` and related annotations.
@@ -130,8 +150,12 @@ impl ExternalAuth {
         let variables = TemplateVariables::new(&visitor.origin, &requested.authority, request, backend);
         // An alias must not choose the server: with a wildcard, the client could name its own.
         let url = self.url.expand(&TemplateVariables { host: rule_host, ..variables });
-        let Some(response) = self.send_subrequest(visitor, &url, &variables).await else {
-            return Err(auth_failure().into());
+        let response = match self.send_subrequest(visitor, &url, &variables).await {
+            Ok(response) => response,
+            Err(error) => {
+                log_failure(&url, &error);
+                return Err(auth_failure().into());
+            }
         };
         let (response, _body) = response.into_parts();
 
@@ -153,14 +177,13 @@ impl ExternalAuth {
         Err(refusal.into())
     }
 
-    /// Returns `None` if the subrequest cannot be built or gets no response, either of which denies the request.
     async fn send_subrequest(
         &self,
         visitor: &ClientConnectionState,
         url: &str,
         variables: &TemplateVariables<'_>,
-    ) -> Option<UpstreamResponse> {
-        let url: Uri = url.parse().ok()?;
+    ) -> Result<UpstreamResponse, SubrequestError> {
+        let url: Uri = url.parse()?;
         let (mut head, ()) = Request::new(()).into_parts();
         head.method = self.method.clone();
         head.uri = url.clone();
@@ -175,37 +198,28 @@ impl ExternalAuth {
         for name in ORIGINAL_REQUEST_HEADERS {
             remove_spellings(&mut head.headers, name);
         }
-        head.headers.insert(HOST, url.authority()?.as_str().parse().ok()?);
-        head.headers.insert("x-original-url", variables.url().parse().ok()?);
-        head.headers.insert("x-original-method", variables.method.as_str().parse().ok()?);
-        head.headers.insert("x-original-uri", variables.request_uri().parse().ok()?);
-        head.headers.insert("x-auth-request-redirect", self.request_redirect.expand(variables).parse().ok()?);
+        let Some(authority) = url.authority() else { return Err(SubrequestError::InvalidHost) };
+        head.headers.insert(HOST, authority.as_str().parse()?);
+        head.headers.insert("x-original-url", variables.url().parse()?);
+        head.headers.insert("x-original-method", variables.method.as_str().parse()?);
+        head.headers.insert("x-original-uri", variables.request_uri().parse()?);
+        head.headers.insert("x-auth-request-redirect", self.request_redirect.expand(variables).parse()?);
 
-        let Ok(Some(backend)) = tokio::time::timeout(AUTH_TIMEOUT, self.server.backend(&url)).await else {
-            tracing::debug!(
-                host = url.host(),
-                "denying a request, since its auth server could not be resolved"
-            );
-            return None;
-        };
-        convert_http_version(&mut head, backend.http2)?;
+        let backend = tokio::time::timeout(AUTH_TIMEOUT, self.server.backend(&url)).await??;
+        convert_http_version(&mut head, backend.http2).ok_or(SubrequestError::InvalidHost)?;
 
         let request = Request::from_parts(head, UpstreamBody::default());
-        match visitor.pool.send(&backend, None, request, AUTH_TIMEOUT).await {
-            Ok((mut response, _endpoint)) => {
-                strip_hop_by_hop(response.headers_mut());
-                Some(response)
-            }
-            Err(error) => {
-                tracing::debug!(
-                    host = url.host(),
-                    ?error,
-                    "denying a request, since its auth server did not respond"
-                );
-                None
-            }
-        }
+        let sent = visitor.pool.send(&backend, None, request, AUTH_TIMEOUT).await;
+        let (mut response, _endpoint) = sent.map_err(SubrequestError::NoResponse)?;
+        strip_hop_by_hop(response.headers_mut());
+        Ok(response)
     }
+}
+
+/// Logs a failed subrequest with only the host of its URL, since the rest may hold the client's credentials.
+fn log_failure(url: &str, error: &SubrequestError) {
+    let url = url.parse::<Uri>().unwrap_or_default();
+    tracing::debug!(host = url.host(), %error, "denying a request, since its auth subrequest failed");
 }
 
 fn auth_failure() -> ProxyResponse {

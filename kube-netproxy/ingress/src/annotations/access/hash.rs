@@ -21,44 +21,58 @@ pub(super) enum PasswordHash {
     Plain(String),
 }
 
+/// The reason why a password hash is unusable. The messages quote nothing of the hash, so they may be logged.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HashError {
+    /// The scheme is unknown, or is DES `crypt`.
+    #[error("the scheme is not supported")]
+    UnsupportedScheme,
+    #[error("the hash is incomplete")]
+    Incomplete,
+    #[error("the hash is not valid Base64")]
+    InvalidBase64(#[from] base64::DecodeError),
+    #[error("the cost is not a number")]
+    InvalidCost(#[from] std::num::ParseIntError),
+    #[error("the cost exceeds {max}")]
+    ExcessiveCost { max: u32 },
+}
+
 impl PasswordHash {
-    /// Parses a hash. Returns `None` for an unsupported scheme, such as DES `crypt`, or an excessive cost.
-    pub(super) fn parse(text: &str) -> Option<Self> {
+    pub(super) fn parse(text: &str) -> Result<Self, HashError> {
         if let Some(encoded) = text.strip_prefix("{SHA}").or_else(|| text.strip_prefix("{SSHA}")) {
-            let bytes = STANDARD.decode(encoded).ok()?;
-            let (sum, salt) = bytes.split_at_checked(SHA1_OUTPUT_LEN)?;
-            return Some(Self::Sha1 { sum: sum.to_vec(), salt: salt.to_vec() });
+            let bytes = STANDARD.decode(encoded)?;
+            let (sum, salt) = bytes.split_at_checked(SHA1_OUTPUT_LEN).ok_or(HashError::Incomplete)?;
+            return Ok(Self::Sha1 { sum: sum.to_vec(), salt: salt.to_vec() });
         }
         if let Some(password) = text.strip_prefix("{PLAIN}") {
-            return Some(Self::Plain(password.to_owned()));
+            return Ok(Self::Plain(password.to_owned()));
         }
 
         // The others have the modular crypt format, `$scheme$setting$rest`.
-        let mut fields = text.strip_prefix('$')?.splitn(3, '$');
-        let scheme = fields.next()?;
-        let setting = fields.next()?;
-        let rest = fields.next()?;
+        let fields = text.strip_prefix('$').ok_or(HashError::UnsupportedScheme)?;
+        let (scheme, fields) = fields.split_once('$').ok_or(HashError::Incomplete)?;
+        let (setting, rest) = fields.split_once('$').ok_or(HashError::Incomplete)?;
         match scheme {
-            "2a" | "2b" | "2y" if is_at_most(setting, MAX_BCRYPT_COST) => Some(Self::Bcrypt(text.to_owned())),
+            "2a" | "2b" | "2y" => {
+                check_cost(setting, MAX_BCRYPT_COST)?;
+                Ok(Self::Bcrypt(text.to_owned()))
+            }
             "5" | "6" => {
-                if let Some(rounds) = setting.strip_prefix("rounds=")
-                    && !is_at_most(rounds, MAX_SHA_ROUNDS)
-                {
-                    return None;
+                if let Some(rounds) = setting.strip_prefix("rounds=") {
+                    check_cost(rounds, MAX_SHA_ROUNDS)?;
                 }
-                Some(Self::ShaCrypt(text.to_owned()))
+                Ok(Self::ShaCrypt(text.to_owned()))
             }
-            "apr1" => {
-                Some(Self::Md5Crypt { magic: "$apr1$", salt: setting.to_owned(), sum: rest.to_owned() })
-            }
-            "1" => Some(Self::Md5Crypt { magic: "$1$", salt: setting.to_owned(), sum: rest.to_owned() }),
-            _ => None,
+            "apr1" => Ok(Self::Md5Crypt { magic: "$apr1$", salt: setting.to_owned(), sum: rest.to_owned() }),
+            "1" => Ok(Self::Md5Crypt { magic: "$1$", salt: setting.to_owned(), sum: rest.to_owned() }),
+            _ => Err(HashError::UnsupportedScheme),
         }
     }
 
     /// Verifies `password` against the hash. This is CPU-bound and blocks the thread.
     pub(super) fn verify(&self, password: &[u8]) -> bool {
         match self {
+            // `parse` checks only the cost of these two. A hash that is malformed otherwise matches no password.
             Self::Bcrypt(hash) => bcrypt::verify(password, hash).unwrap_or(false),
             Self::ShaCrypt(hash) => ShaCrypt::default().verify_password(password, hash.as_str()).is_ok(),
             Self::Md5Crypt { magic, salt, sum } => {
@@ -72,8 +86,11 @@ impl PasswordHash {
     }
 }
 
-fn is_at_most(number: &str, max: u32) -> bool {
-    number.parse::<u32>().is_ok_and(|number| number <= max)
+fn check_cost(cost: &str, max: u32) -> Result<(), HashError> {
+    if cost.parse::<u32>()? > max {
+        return Err(HashError::ExcessiveCost { max });
+    }
+    Ok(())
 }
 
 /// Compares two byte strings by their digests, so that timing does not reveal where they differ.

@@ -36,37 +36,42 @@ impl HostRestriction {
         patterns: &mut PathRegexCache,
     ) -> Option<Self> {
         if let Some(key) = unsupported_annotation(ingress) {
-            return Some(Self::new(ingress, key, None));
+            return Some(Self {
+                ingress: ingress.name_any(),
+                annotation: key.to_owned(),
+                is_certificate_check: false,
+                guard: Arc::new(deny_all_rules(ingress)),
+            });
         }
         if nginx_annotation(ingress, "auth-tls-secret").is_none_or(str::is_empty) {
             return None;
         }
 
-        // Invalid annotations leave no check, with which the restriction fails closed.
-        let client_auth =
-            ClientAuth::from_annotations(ingress, find_ca, patterns, &mut Vec::new()).ok().flatten();
-        if client_auth.as_ref().is_some_and(|auth| !auth.requests_certificate()) {
-            return None;
-        }
-        Some(Self { is_certificate_check: true, ..Self::new(ingress, "auth-tls-secret", client_auth) })
-    }
-
-    /// Creates a restriction that checks client certificates or, without `client_auth`, fails closed.
-    fn new(ingress: &Ingress, annotation: &str, client_auth: Option<ClientAuth>) -> Self {
-        let guard = IngressAccessRules {
-            namespace: ingress.namespace().unwrap_or_default(),
-            deny_all: client_auth.is_none(),
-            is_host_wide: true,
-            client_auth,
-            ..IngressAccessRules::default()
+        let guard = match ClientAuth::from_annotations(ingress, find_ca, patterns, &mut Vec::new()) {
+            Ok(Some(auth)) if !auth.requests_certificate() => return None,
+            Ok(Some(auth)) => IngressAccessRules { client_auth: Some(auth), ..host_wide_rules(ingress) },
+            // The check that the Ingress asks for cannot be built, so the restriction fails closed.
+            Ok(None) | Err(_) => deny_all_rules(ingress),
         };
-        Self {
+        Some(Self {
             ingress: ingress.name_any(),
-            annotation: annotation.to_owned(),
-            is_certificate_check: false,
+            annotation: "auth-tls-secret".to_owned(),
+            is_certificate_check: true,
             guard: Arc::new(guard),
-        }
+        })
     }
+}
+
+fn host_wide_rules(ingress: &Ingress) -> IngressAccessRules {
+    IngressAccessRules {
+        namespace: ingress.namespace().unwrap_or_default(),
+        is_host_wide: true,
+        ..IngressAccessRules::default()
+    }
+}
+
+fn deny_all_rules(ingress: &Ingress) -> IngressAccessRules {
+    IngressAccessRules { deny_all: true, ..host_wide_rules(ingress) }
 }
 
 /// Whether an Ingress has an annotation that can protect its whole hosts.

@@ -84,7 +84,7 @@ fn password_hashes_verify_htpasswd_formats() {
     }
     assert!(PasswordHash::parse("$apr1$B02UI5cr$0yh/SPtj0Ij6Dw7myJRr00").unwrap().verify(&[b'x'; 37]));
     for unusable in ["", "open sesame", "rqXexS6ZhobKA", "$2y$31$x", "$6$rounds=999999999$a$b", "{SHA}"] {
-        assert!(PasswordHash::parse(unusable).is_none(), "{unusable}");
+        assert!(PasswordHash::parse(unusable).is_err(), "{unusable}");
     }
 }
 
@@ -331,7 +331,11 @@ fn path_normalization_cannot_bypass_access_rules() {
 #[test]
 fn route_lookup_returns_no_endpoints_for_access_restricted_path() {
     let ingresses = [ingress("/", &[]), ingress("/admin", &[("allowlist-source-range", "192.0.2.1")])];
-    let routes =
-        Routes::new(&ingresses, &[], &Config { classless: true, ..Config::default() }, &find_service);
+    let routes = crate::tests::routes_with(
+        &ingresses,
+        &[],
+        &Config { classless: true, ..Config::default() },
+        find_service,
+    );
     assert_eq!(["/", "/admin"].map(|path| routes.find("a.test", path).unwrap().endpoints.len()), [1, 0]);
 }

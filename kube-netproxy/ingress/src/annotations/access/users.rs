@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use tokio::sync::Semaphore;
 
-use super::hash::PasswordHash;
+use super::hash::{HashError, PasswordHash};
 use crate::backends::namespace_permits::run_with_permit;
 
 /// Maximum number of verified credentials to cache, as digests. The cache is cleared when it is full.
@@ -70,14 +70,14 @@ impl BasicAuthUsers {
 
         let mut hashes = HashMap::new();
         for line in lines.iter().filter(|line| !line.is_empty() && !line.starts_with('#')) {
-            // An htpasswd line may have a third field, which is a comment.
-            let mut fields = line.split(':');
-            if let Some(user) = fields.next()
-                && let Some(hash) = fields.next().and_then(PasswordHash::parse)
-            {
-                hashes.entry(user.into()).or_insert(hash);
-            } else {
-                unusable += 1;
+            match parse_entry(line) {
+                Ok((user, hash)) => {
+                    hashes.entry(user.into()).or_insert(hash);
+                }
+                Err(error) => {
+                    tracing::debug!(secret = secret.metadata.name.as_deref(), %error, "ignoring a basic auth user");
+                    unusable += 1;
+                }
             }
         }
         Self {
@@ -121,7 +121,13 @@ impl BasicAuthUsers {
         }
 
         let verifying = async move { tokio::task::spawn_blocking(move || hash.verify(&password)).await };
-        let is_valid = matches!(run_with_permit(permit, verifying).await, Some(Ok(true)));
+        let is_valid = match run_with_permit(permit, verifying).await {
+            Ok(Ok(is_valid)) => is_valid,
+            Ok(Err(error)) | Err(error) => {
+                tracing::debug!(%error, "denying a request, since its password could not be verified");
+                false
+            }
+        };
         if is_valid {
             self.cache_verified(fingerprint);
         }
@@ -146,6 +152,13 @@ impl BasicAuthUsers {
         }
         verified.insert(fingerprint);
     }
+}
+
+/// Splits an htpasswd line into the user and the hash. The line may have a third field, which is a comment.
+fn parse_entry(line: &str) -> Result<(&str, PasswordHash), HashError> {
+    let (user, rest) = line.split_once(':').ok_or(HashError::Incomplete)?;
+    let hash = rest.split_once(':').map_or(rest, |(hash, _comment)| hash);
+    Ok((user, PasswordHash::parse(hash)?))
 }
 
 /// Returns the `user:password` of an `Authorization` header, or `None` if its scheme is not Basic.

@@ -29,7 +29,7 @@ pub(crate) struct NginxOptions {
     rewrite: Option<NginxTemplate>,
     forwarded_prefix: Option<NginxTemplate>,
     app_root: Option<NginxTemplate>,
-    redirect: Option<(StatusCode, NginxTemplate)>,
+    redirect: Option<Redirect>,
     proxy_redirect: Option<ProxyRedirect>,
     upstream_host: Option<NginxTemplate>,
     hash_key: Option<NginxTemplate>,
@@ -43,6 +43,13 @@ pub(crate) struct NginxOptions {
     protocol: Option<BackendProtocol>,
     cors: Option<CorsPolicy>,
     affinity: Option<CookieAffinity>,
+}
+
+/// A redirect of all requests (`temporal-redirect` or `permanent-redirect`).
+#[derive(Debug)]
+struct Redirect {
+    status: StatusCode,
+    url: NginxTemplate,
 }
 
 /// The protocol of a backend's endpoints (`backend-protocol`).

@@ -6,9 +6,8 @@ use std::time::Duration;
 use http::StatusCode;
 use k8s_openapi::api::networking::v1::Ingress;
 
-use super::{BackendProtocol, CookieAffinity, CorsPolicy, NginxOptions, ProxyRedirect};
+use super::{BackendProtocol, CookieAffinity, CorsPolicy, NginxOptions, ProxyRedirect, Redirect};
 use crate::annotations::reader::{AnnotationReader, NGINX_PREFIX, ValueError};
-use crate::annotations::template::NginxTemplate;
 use crate::backends::retry::RetryPolicy;
 use crate::forwarding::upstream::BandwidthLimit;
 use crate::resources::events::WarningEvent;
@@ -148,10 +147,10 @@ fn read_redirect(
     reader: &mut AnnotationReader<'_>,
     name: &str,
     default_status: StatusCode,
-) -> Option<(StatusCode, NginxTemplate)> {
+) -> Option<Redirect> {
     let url = reader.get_template(name, |_| Ok(()))?;
     let status = reader.get(&format!("{name}-code"), parse_redirect_status).unwrap_or(default_status);
-    Some((status, url))
+    Some(Redirect { status, url })
 }
 
 fn parse_redirect_status(text: &str) -> Result<StatusCode, ValueError> {

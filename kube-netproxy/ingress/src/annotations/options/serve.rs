@@ -28,6 +28,18 @@ pub(crate) struct MatchedRule<'r> {
     pub(crate) pattern: Option<&'r PathRegex>,
 }
 
+/// The effect of the redirect and rewrite annotations on one request.
+enum UriAction {
+    Keep,
+    Rewrite(Uri),
+    Redirect {
+        status: StatusCode,
+        location: String,
+    },
+    /// The rewritten URI would be invalid, or could escape the target's directory.
+    Reject,
+}
+
 impl NginxOptions {
     /// Whether the request is a CORS preflight, which the proxy handles itself.
     pub(crate) fn is_preflight<B>(&self, request: &Request<B>) -> bool {
@@ -85,9 +97,12 @@ impl NginxOptions {
         let replacement = self.proxy_redirect.as_ref().map(|redirect| redirect.expand(&variables));
 
         match self.redirect_or_rewrite(&variables) {
-            Ok(Some(uri)) => *request.uri_mut() = uri,
-            Ok(None) => {}
-            Err(response) => return *response,
+            UriAction::Keep => {}
+            UriAction::Rewrite(uri) => *request.uri_mut() = uri,
+            UriAction::Redirect { status, location } => return redirect_response(status, &location),
+            UriAction::Reject => {
+                return text_response(StatusCode::BAD_REQUEST, "the path cannot be rewritten");
+            }
         }
         if host.as_deref().is_some_and(|host| check_host(host).is_err()) {
             return text_response(StatusCode::BAD_REQUEST, "the host cannot be rewritten");
@@ -113,29 +128,23 @@ impl NginxOptions {
         response
     }
 
-    /// Returns the rewritten URI, if any, or the response that replaces the backend's.
-    fn redirect_or_rewrite(
-        &self,
-        variables: &TemplateVariables<'_>,
-    ) -> Result<Option<Uri>, Box<ProxyResponse>> {
+    fn redirect_or_rewrite(&self, variables: &TemplateVariables<'_>) -> UriAction {
         if let Some(root) = &self.app_root
             && variables.uri.path() == "/"
         {
-            return Err(redirect_response(StatusCode::FOUND, &root.expand(variables)).into());
+            return UriAction::Redirect { status: StatusCode::FOUND, location: root.expand(variables) };
         }
-        if let Some((status, url)) = &self.redirect {
-            return Err(redirect_response(*status, &url.expand(variables)).into());
+        if let Some(redirect) = &self.redirect {
+            return UriAction::Redirect { status: redirect.status, location: redirect.url.expand(variables) };
         }
 
-        let Some(template) = &self.rewrite else { return Ok(None) };
-        let Some(uri) = rewrite_uri(template, variables) else {
-            return Err(text_response(StatusCode::BAD_REQUEST, "the path cannot be rewritten").into());
-        };
+        let Some(template) = &self.rewrite else { return UriAction::Keep };
+        let Some(uri) = rewrite_uri(template, variables) else { return UriAction::Reject };
         // As in nginx, a rewrite to a whole URL is a redirect.
         if uri.scheme().is_some() {
-            return Err(redirect_response(StatusCode::FOUND, &uri.to_string()).into());
+            return UriAction::Redirect { status: StatusCode::FOUND, location: uri.to_string() };
         }
-        Ok(Some(uri))
+        UriAction::Rewrite(uri)
     }
 
     /// Sends the request, to the endpoint of its affinity cookie if it has one.

@@ -57,8 +57,9 @@ pub(crate) enum BackendAddressDenied {
 /// The use of a destination, which decides the rule for pods of other namespaces.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Purpose {
+    /// An `auth-url`. It may also name pods whose NetworkPolicies admit the proxy itself.
     Authentication,
-    /// A backend or a mirror.
+    /// A backend or a mirror. It may also name pods whose Service a ReferenceGrant offers to the namespace.
     #[default]
     Backend,
 }
@@ -139,6 +140,7 @@ impl BackendAddressAuthorizer {
             let slice = Arc::make_mut(slice);
             let ports = slice.ports.as_deref().unwrap_or_default();
             slice.endpoints.given_mut().retain(|endpoint| {
+                // An endpoint without an IP address needs no check, since a backend never connects to it.
                 let Some(ip) = endpoint_ip(endpoint) else { return true };
                 (is_generated && self.is_plausible(namespace, ip)) || self.admit_endpoint(&service, ip, ports)
             });
@@ -390,6 +392,8 @@ impl BackendAddressAuthorizer {
         Ok(())
     }
 
+    /// Whether `namespace` may send the proxy to these pods: they are its own, their NetworkPolicies admit it, or the
+    /// exception for this [`Purpose`] applies.
     fn is_admitted(&self, namespace: &str, pods: &NetworkPolicyTargetPods<'_>) -> bool {
         let policies = self.caches.policies.in_namespace(pods.namespace);
         // A selector with `NotIn` would admit a namespace whose labels are not known yet.
@@ -400,17 +404,24 @@ impl BackendAddressAuthorizer {
         }
 
         match self.purpose {
-            Purpose::Authentication => admits(NetworkPolicySource {
-                labels: Some(PROXY_LABELS.map(|(key, value)| (key.to_owned(), value.to_owned())).into()),
-                addresses: &self.proxy_addresses,
-                ..self.policy_client(PROXY_NAMESPACE)
-            }),
-            Purpose::Backend => {
-                let grants = self.caches.grants.in_namespace(pods.namespace);
-                pods.service.is_some_and(|service| {
-                    grants.iter().any(|grant| grant.spec.permits_backend(namespace, service))
-                })
-            }
+            Purpose::Authentication => admits(self.proxy_client()),
+            Purpose::Backend => self.is_granted(namespace, pods),
+        }
+    }
+
+    /// Whether a ReferenceGrant lets `namespace` use the Service of these pods as a backend.
+    fn is_granted(&self, namespace: &str, pods: &NetworkPolicyTargetPods<'_>) -> bool {
+        let Some(service) = pods.service else { return false };
+        let grants = self.caches.grants.in_namespace(pods.namespace);
+        grants.iter().any(|grant| grant.spec.permits_backend(namespace, service))
+    }
+
+    /// Returns the proxy itself, as NetworkPolicies see it.
+    fn proxy_client(&self) -> NetworkPolicySource<'_> {
+        NetworkPolicySource {
+            labels: Some(PROXY_LABELS.map(|(key, value)| (key.to_owned(), value.to_owned())).into()),
+            addresses: &self.proxy_addresses,
+            ..self.policy_client(PROXY_NAMESPACE)
         }
     }
 
