@@ -123,7 +123,10 @@ async fn cancel_on_signal(shutdown: CancellationToken) {
     let terminate = async {
         match tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate()) {
             Ok(mut signal) => _ = signal.recv().await,
-            Err(_) => std::future::pending().await,
+            Err(error) => {
+                tracing::warn!(%error, "failed to handle SIGTERM; only SIGINT shuts down gracefully");
+                std::future::pending().await
+            }
         }
     };
     tokio::select! {
@@ -185,9 +188,18 @@ where
         return Ok(());
     }
     match end {
-        LeadershipEnd::Lost => Err("leader election lost: the Lease could not be renewed in time".into()),
-        _ => Err("the leader's work has ended unexpectedly".into()),
+        LeadershipEnd::Lost => Err(TermError::LeaseLost.into()),
+        _ => Err(TermError::WorkEnded.into()),
     }
+}
+
+/// The reason why a leader's term has ended without a shutdown.
+#[derive(Debug, thiserror::Error)]
+enum TermError {
+    #[error("leader election lost: the Lease could not be renewed in time")]
+    LeaseLost,
+    #[error("the leader's work has ended unexpectedly")]
+    WorkEnded,
 }
 
 /// Records the `LeaderElection` event on the Lease. A failure is only logged.

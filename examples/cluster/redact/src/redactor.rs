@@ -23,21 +23,33 @@ const COMMON_VALUES: [&str; 12] =
 const TRAILING_ESCAPE: &str = r"(?:\x1b\[[0-9;]*m|\\[nrt]|%[0-9A-Fa-f]{2})\z";
 
 /// A name that suggests a credential, with its separator, followed by the value up to a quote or the end of the line.
-const ASSIGNMENT: &str = r#"((?i-u:(?:password|passwd|passphrase|secret|token|credentials?|authorization|auth|[_-]key|apikey|signature))\\?["']?[ \t]*[:=][ \t]*(?:\\?["'])?(?:(?i-u:bearer|basic) )?)([^"'\\\s{\[][^"'\\\n]*)"#;
+const ASSIGNMENT: &str = concat!(
+    "(?<prefix>",
+    // The name.
+    r"(?i-u:(?:password|passwd|passphrase|secret|token|credentials?|authorization|auth|[_-]key|apikey|signature))",
+    // The separator, and the quotes around it, which may be escaped.
+    r#"\\?["']?[ \t]*[:=][ \t]*(?:\\?["'])?"#,
+    // The scheme of an `Authorization` header.
+    r"(?:(?i-u:bearer|basic) )?",
+    ")",
+    r#"(?<value>[^"'\\\s{\[][^"'\\\n]*)"#,
+);
 
-/// The forms of credentials. The first group is kept.
+/// The forms of credentials. The group `prefix`, where there is one, is not redacted.
 const FORMS: [&str; 7] = [
     // A PEM block, also one that a log has cut off or spread over several entries.
-    r"(?s)()-----BEGIN [A-Z0-9 ]*KEY-----(?:.*?-----END [A-Z0-9 ]*KEY-----|[^\n]*)",
+    r"(?s)-----BEGIN [A-Z0-9 ]*KEY-----(?:.*?-----END [A-Z0-9 ]*KEY-----|[^\n]*)",
     // Audit entries may hold whole objects.
-    r"(?m)()^.*audit\.k8s\.io/v1.*$",
-    r"(://)[^/\s]*@",
-    r"((?i-u:bearer|basic) )[A-Za-z0-9._~+/=-]{8,}",
+    r"(?m)^.*audit\.k8s\.io/v1.*$",
+    // The user and the password in a URL.
+    r"(?<prefix>://)[^/\s]*@",
+    // The value of an `Authorization` header.
+    r"(?<prefix>(?i-u:bearer|basic) )[A-Za-z0-9._~+/=-]{8,}",
     // A bootstrap token, a JSON Web Token, and an AWS access key ID.
-    r"()(?:\b[a-z0-9]{6}\.[a-z0-9]{16}\b|eyJ[A-Za-z0-9_.-]{16,}|\bA[KS]IA[A-Z0-9]{16}\b)",
+    r"\b[a-z0-9]{6}\.[a-z0-9]{16}\b|eyJ[A-Za-z0-9_.-]{16,}|\bA[KS]IA[A-Z0-9]{16}\b",
     // Keys in hexadecimal or base64. A slash counts only in a longer run, so that paths stay readable.
-    r"()(?:[A-Za-z0-9+/]{60,}=*|[A-Za-z0-9+/]{22,}=+)",
-    r"()[A-Za-z0-9+]{32,}=*",
+    r"[A-Za-z0-9+/]{60,}=*|[A-Za-z0-9+/]{22,}=+",
+    r"[A-Za-z0-9+]{32,}=*",
 ];
 
 static ASSIGNMENT_REGEX: LazyLock<Regex> = LazyLock::new(|| compile(ASSIGNMENT));
@@ -76,7 +88,7 @@ impl Redactor {
     /// Remembers the values that a configuration assigns to names such as `token` and `password`.
     pub fn learn_from(&mut self, configuration: &str) {
         for found in assignments(configuration) {
-            let value = &found[2];
+            let value = &found["value"];
             self.learn(value);
             // The value may be followed by a comment, or by other entries of a flow mapping.
             let mut words = value.split([' ', ',', '}', ']']);
@@ -164,8 +176,14 @@ fn find_by_form(text: &str) -> Vec<std::ops::Range<usize>> {
     let forms = FORM_REGEXES.iter().flat_map(|form| form.captures_iter(text));
     let assigned = assignments(text).filter(|found| !is_file_error(text, found));
 
-    // The secret is the rest of the match after the first group.
-    forms.chain(assigned).filter_map(|found| Some(found.get(1)?.end()..found.get(0)?.end())).collect()
+    forms.chain(assigned).filter_map(|found| secret_range(&found)).collect()
+}
+
+/// Returns the range of a match without its `prefix` group.
+fn secret_range(found: &Captures<'_>) -> Option<std::ops::Range<usize>> {
+    let whole = found.get(0)?;
+    let start = found.name("prefix").map_or(whole.start(), |prefix| prefix.end());
+    Some(start..whole.end())
 }
 
 /// Whether the `part` of `text` at that offset has no letter or digit next to it.
@@ -179,13 +197,13 @@ fn is_word(text: &str, at: usize, part: &str) -> bool {
 /// Also searches within each value, because an unquoted value may run into the name of the next assignment.
 fn assignments(text: &str) -> impl Iterator<Item = Captures<'_>> {
     std::iter::successors(ASSIGNMENT_REGEX.captures(text), move |found| {
-        ASSIGNMENT_REGEX.captures_at(text, found.get(2)?.start())
+        ASSIGNMENT_REGEX.captures_at(text, found.name("value")?.start())
     })
 }
 
 /// Whether what looks like an assignment is an error about a file, as in `open /run/token: permission denied`.
 fn is_file_error(text: &str, assignment: &Captures<'_>) -> bool {
-    let Some(name) = assignment.get(1) else { return false };
+    let Some(name) = assignment.name("prefix") else { return false };
     let Some(before) = text[..name.end()].strip_suffix(": ") else { return false };
     before.rsplit(char::is_whitespace).next().is_some_and(|word| word.starts_with('/'))
 }

@@ -224,17 +224,21 @@ struct Replicas {
 
 impl Replicas {
     fn of(workload: &Value, mode: WriteMode) -> Self {
+        // A Deployment has one ReplicaSet, however many replicas that has.
+        let kind = object::kind(workload);
+        if kind == "Deployment" {
+            return Self { desired: 1, mode };
+        }
+
+        // The workload may be of any kind. One without `replicas`, such as a DaemonSet, counts as having one.
         let replicas = workload["spec"]["replicas"].as_i64().and_then(|count| i32::try_from(count).ok());
         let desired = replicas.unwrap_or(1);
 
-        match object::kind(workload) {
-            // A Deployment has one ReplicaSet, however many replicas that has.
-            "Deployment" => Self { desired: 1, mode },
-            // The pods of a Job end, and so hold no quota for long.
-            "Job" | "CronJob" => Self { desired, mode: WriteMode::DryRun },
-            _ if desired == 0 => Self { desired, mode: WriteMode::DryRun },
-            _ => Self { desired, mode },
-        }
+        // The pods of a Job end, and so hold no quota for long. A workload without replicas holds none at all, but a
+        // dry run still checks its template.
+        let holds_quota = !matches!(kind, "Job" | "CronJob") && desired != 0;
+        let mode = if holds_quota { mode } else { WriteMode::DryRun };
+        Self { desired, mode }
     }
 }
 

@@ -101,15 +101,31 @@ impl<'m> Order<'m> {
 
 /// Returns an object's stage. `param_kinds` has the API groups and kinds that policies take as parameters.
 fn stage(object: &Value, param_kinds: &HashSet<(&str, &str)>) -> Stage {
+    let stage = own_stage(object);
+
+    // A policy's parameters move ahead of the policies, except for the kinds that have a fixed place: scopes and
+    // limits are earlier already, policies take effect together, and workloads must be last.
+    let is_movable = matches!(stage, Stage::Referenced | Stage::Other);
+    if is_movable && param_kinds.contains(&object::group_kind(object)) { Stage::Params } else { stage }
+}
+
+/// Returns the stage of an object that is no policy's parameter. The cases exclude each other.
+fn own_stage(object: &Value) -> Stage {
+    if object::is_policy(object) || object::is_binding(object) {
+        return Stage::Policies;
+    }
+    if object::is_workload(object) {
+        return Stage::Workloads;
+    }
+    if is_class(object) {
+        return Stage::Referenced;
+    }
+
     match object::group_kind(object) {
         ("", "Namespace") | ("apiextensions.k8s.io", "CustomResourceDefinition") => Stage::Scopes,
         ("", "LimitRange" | "ResourceQuota") => Stage::Limits,
-        _ if object::is_policy(object) || object::is_binding(object) => Stage::Policies,
-        _ if object::is_workload(object) => Stage::Workloads,
-        kind if param_kinds.contains(&kind) => Stage::Params,
         ("", "ServiceAccount") => Stage::Referenced,
         ("", "Service") if requests_allocation(&object["spec"]) => Stage::Referenced,
-        _ if is_class(object) => Stage::Referenced,
         _ => Stage::Other,
     }
 }

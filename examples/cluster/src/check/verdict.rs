@@ -3,6 +3,7 @@
 //! The server answers as upstream's does. Where upstream gives a field only within the text of a message, it is parsed
 //! from there.
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Status, StatusCause};
 use kube_api::bytes::Bytes;
 use kube_api::http::Response;
 use kube_api::kinds::{Kind, Kinds};
@@ -87,8 +88,8 @@ impl Verdict {
             verdict.body = Some(response.into_body());
         } else {
             // A body that is no Status still gives an error, although one without text.
-            let status: Value = serde_json::from_slice(response.body()).unwrap_or_default();
-            if status["reason"] == "AlreadyExists" {
+            let status: Status = serde_json::from_slice(response.body()).unwrap_or_default();
+            if status.reason.as_deref() == Some("AlreadyExists") {
                 verdict.already_exists = true;
             } else {
                 verdict.messages.extend(status_errors(&status, kind, sent));
@@ -172,14 +173,14 @@ fn is_field_path(text: &str) -> bool {
 }
 
 /// Returns the errors in the Status of a rejected request.
-fn status_errors(status: &Value, kind: &Kind, sent: &Value) -> Vec<Message> {
+fn status_errors(status: &Status, kind: &Kind, sent: &Value) -> Vec<Message> {
     // Validation gives one cause for each field.
-    let causes = object::items(&status["details"]["causes"]);
+    let causes = status.details.as_ref().and_then(|details| details.causes.as_deref()).unwrap_or_default();
     if !causes.is_empty() {
         return causes.iter().map(cause_error).collect();
     }
 
-    let text = object::text(status, "/message");
+    let text = status.message.as_deref().unwrap_or_default();
     let decoding_prefix =
         format!("{0} in version {1:?} cannot be handled as a {0}: ", kind.kind, kind.version);
     if let Some(cause) = text.strip_prefix(&decoding_prefix) {
@@ -191,13 +192,10 @@ fn status_errors(status: &Value, kind: &Kind, sent: &Value) -> Vec<Message> {
     vec![Message::error("", cause)]
 }
 
-fn cause_error(cause: &Value) -> Message {
+fn cause_error(cause: &StatusCause) -> Message {
     // Go prints an absent field path as `<nil>`.
-    let field = match object::text(cause, "/field") {
-        "<nil>" => "",
-        field => field,
-    };
-    Message::error(field, object::text(cause, "/message"))
+    let field = cause.field.as_deref().filter(|field| *field != "<nil>");
+    Message::error(field.unwrap_or_default(), cause.message.as_deref().unwrap_or_default())
 }
 
 fn decoding_errors(cause: &str, kind: &Kind, sent: &Value) -> Vec<Message> {

@@ -15,6 +15,25 @@ use kube_cluster_compose::Failure;
 
 use super::files::{in_file, read_text};
 
+// The modes that are not an `AuthorizationMode`, because each is built from a file of its own.
+const ABAC_MODE: &str = "ABAC";
+const WEBHOOK_MODE: &str = "Webhook";
+
+/// An invalid combination of authorization flags.
+#[derive(Debug, thiserror::Error)]
+enum AuthorizationFlagError {
+    #[error("authorization-mode {0:?} is specified more than once")]
+    RepeatedMode(String),
+    #[error("cannot specify --authorization-webhook-config-file without mode Webhook")]
+    UnusedWebhookConfig,
+    #[error("cannot specify --authorization-policy-file without mode ABAC")]
+    UnusedPolicyFile,
+    #[error("authorization-mode Webhook's authorization config file not passed")]
+    MissingWebhookConfig,
+    #[error("authorization-mode ABAC's authorization policy file not passed")]
+    MissingPolicyFile,
+}
+
 /// Flags that configure the API server's authorizers.
 #[derive(Debug, Args)]
 pub struct AuthorizationFlags {
@@ -58,35 +77,43 @@ impl AuthorizationFlags {
 
     /// Returns the authorizers of `--authorization-mode`, in order.
     fn steps(&self) -> Result<Vec<AuthorizationStep>, Failure> {
+        self.validate()?;
+        self.authorization_mode.iter().map(|mode| self.authorizer(mode)).collect()
+    }
+
+    fn validate(&self) -> Result<(), AuthorizationFlagError> {
         let modes = &self.authorization_mode;
         for (index, mode) in modes.iter().enumerate() {
             if modes[..index].contains(mode) {
-                return Err(format!("authorization-mode {mode:?} is specified more than once").into());
+                return Err(AuthorizationFlagError::RepeatedMode(mode.clone()));
             }
         }
 
         // A file without its mode would be ignored silently.
-        if self.authorization_webhook_config_file.is_some() && !modes.iter().any(|mode| mode == "Webhook") {
-            return Err("cannot specify --authorization-webhook-config-file without mode Webhook".into());
+        if self.authorization_webhook_config_file.is_some() && !self.has_mode(WEBHOOK_MODE) {
+            return Err(AuthorizationFlagError::UnusedWebhookConfig);
         }
-        if self.authorization_policy_file.is_some() && !modes.iter().any(|mode| mode == "ABAC") {
-            return Err("cannot specify --authorization-policy-file without mode ABAC".into());
+        if self.authorization_policy_file.is_some() && !self.has_mode(ABAC_MODE) {
+            return Err(AuthorizationFlagError::UnusedPolicyFile);
         }
+        Ok(())
+    }
 
-        modes.iter().map(|mode| self.authorizer(mode)).collect()
+    fn has_mode(&self, name: &str) -> bool {
+        self.authorization_mode.iter().any(|mode| mode == name)
     }
 
     fn authorizer(&self, mode: &str) -> Result<AuthorizationStep, Failure> {
         match mode {
-            "ABAC" => self.abac_authorizer(),
-            "Webhook" => self.webhook_authorizer(),
+            ABAC_MODE => self.abac_authorizer(),
+            WEBHOOK_MODE => self.webhook_authorizer(),
             _ => Ok(mode.parse::<AuthorizationMode>()?.into()),
         }
     }
 
     fn abac_authorizer(&self) -> Result<AuthorizationStep, Failure> {
         let Some(path) = &self.authorization_policy_file else {
-            return Err("authorization-mode ABAC's authorization policy file not passed".into());
+            return Err(AuthorizationFlagError::MissingPolicyFile.into());
         };
 
         let abac = AbacAuthorizer::from_lines(&read_text(path)?).map_err(|error| in_file(path, error))?;
@@ -96,7 +123,7 @@ impl AuthorizationFlags {
 
     fn webhook_authorizer(&self) -> Result<AuthorizationStep, Failure> {
         let Some(kubeconfig) = &self.authorization_webhook_config_file else {
-            return Err("authorization-mode Webhook's authorization config file not passed".into());
+            return Err(AuthorizationFlagError::MissingWebhookConfig.into());
         };
 
         let mut settings = WebhookSettings::default();

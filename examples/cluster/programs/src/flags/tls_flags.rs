@@ -88,9 +88,10 @@ mod tests {
         let settings = kube_node::Settings::from_yaml(&document).unwrap();
         let endpoint =
             crate::network::health::Endpoint { address: ([127, 0, 0, 1], 1).into(), identity: None };
-        let (identity, ca) = endpoint.identity().unwrap();
+        let serving = endpoint.certificate().unwrap();
 
-        let config = kubelet_limits(&settings.agent).config(&identity, &ca).unwrap();
+        let config =
+            kubelet_limits(&settings.agent).config(&serving.identity, &serving.placeholder_ca).unwrap();
 
         let tls12 = config.crypto_provider().cipher_suites.iter().filter(|suite| suite.tls13().is_none());
         assert_eq!(Vec::from_iter(tls12.map(|suite| format!("{:?}", suite.suite()))), [suite]);
@@ -101,8 +102,9 @@ mod tests {
         let parse = |list: &str| Flags::try_parse_from(["x", "--tls-curve-preferences", list]);
         let endpoint =
             crate::network::health::Endpoint { address: ([127, 0, 0, 1], 1).into(), identity: None };
-        let (identity, ca) = endpoint.identity().unwrap();
-        let config = |list: &str| parse(list).unwrap().tls.limits().config(&identity, &ca);
+        let serving = endpoint.certificate().unwrap();
+        let config =
+            |list: &str| parse(list).unwrap().tls.limits().config(&serving.identity, &serving.placeholder_ca);
         let restricted = config("4588,24").unwrap();
         let groups = restricted.crypto_provider().kx_groups.iter().map(|group| u16::from(group.name()));
         assert_eq!(Vec::from_iter(groups), [24]);

@@ -1,6 +1,7 @@
 //! Creates API clients from a kubeconfig or from the in-cluster configuration.
 
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 
 use kube::config::{AuthInfo, KubeConfigOptions, Kubeconfig, KubeconfigError};
 use kube::{Client, Config};
@@ -9,6 +10,24 @@ use kube_cluster_compose::Failure;
 use kube_shared_base::text;
 
 use crate::network::reach;
+
+/// The reason why there is no usable client configuration.
+#[derive(Debug, thiserror::Error)]
+enum ClientConfigError {
+    /// Neither a kubeconfig nor a server is given, and the process is not in a pod.
+    #[error(
+        "invalid configuration: no configuration has been provided, try setting KUBERNETES_MASTER environment variable"
+    )]
+    NotProvided,
+    #[error("{}: {source}", path.display())]
+    Malformed { path: PathBuf, source: yaml::Error },
+    #[error("{}: not a kubeconfig", path.display())]
+    NotKubeconfig { path: PathBuf },
+    #[error("the kubeconfig's certificate authority: {0}")]
+    CertificateAuthority(io::Error),
+    #[error("the kubeconfig's client certificate: {0}")]
+    ClientCertificate(io::Error),
+}
 
 /// Creates a client for the current context of the kubeconfig at `path`.
 ///
@@ -46,8 +65,9 @@ pub async fn find(kubeconfig: Option<&Path>, master: Option<&str>) -> Result<Con
     let mut config = match (kubeconfig, master) {
         (Some(path), _) => read(path).await?,
         (None, Some(url)) => Config::new(url.parse()?),
-        (None, None) => Config::incluster().map_err(|_| {
-            "invalid configuration: no configuration has been provided, try setting KUBERNETES_MASTER environment variable"
+        (None, None) => Config::incluster().map_err(|error| {
+            tracing::debug!(%error, "there is no in-cluster configuration");
+            ClientConfigError::NotProvided
         })?,
     };
     if let Some(url) = master {
@@ -64,18 +84,24 @@ async fn read(path: &Path) -> Result<Config, Failure> {
 pub fn read_kubeconfig(path: &Path) -> Result<Kubeconfig, Failure> {
     // `kube` reads a file of any size, so it gets only one that has passed our limits.
     let text = text::read(path).map_err(|error| KubeconfigError::ReadConfig(error, path.to_owned()))?;
-    let in_file = |cause: &dyn std::fmt::Display| Failure::from(format!("{}: {cause}", path.display()));
-    yaml::Document::all(&text).map_err(|error| in_file(&error))?;
+    yaml::Document::all(&text)
+        .map_err(|source| ClientConfigError::Malformed { path: path.to_owned(), source })?;
 
     // Only `read_from` resolves relative paths, but a pipe cannot be read again.
     let parsed = if path.is_file() { Kubeconfig::read_from(path) } else { Kubeconfig::from_yaml(&text) };
     parsed.map_err(|error| match error {
-        KubeconfigError::Parse(_) => match yaml::from_str::<Kubeconfig>(&text) {
-            Ok(_) => in_file(&"not a kubeconfig"),
-            Err(cause) => in_file(&cause),
-        },
+        KubeconfigError::Parse(_) => explain_parse_failure(path, &text).into(),
         other => other.into(),
     })
+}
+
+/// Parses a kubeconfig that `kube` has rejected again, to get an error that is fit for the user.
+fn explain_parse_failure(path: &Path, text: &str) -> ClientConfigError {
+    let path = path.to_owned();
+    match yaml::from_str::<Kubeconfig>(text) {
+        Ok(_) => ClientConfigError::NotKubeconfig { path },
+        Err(source) => ClientConfigError::Malformed { path, source },
+    }
 }
 
 /// Returns the client config for a kubeconfig's current context.
@@ -116,7 +142,7 @@ fn decode_certificates(kubeconfig: &mut Kubeconfig) -> Result<(), Failure> {
         {
             let file = cluster.certificate_authority.as_deref().map(Path::new);
             text::decode_pem_setting(&mut cluster.certificate_authority_data, file)
-                .map_err(|error| format!("the kubeconfig's certificate authority: {error}"))?;
+                .map_err(ClientConfigError::CertificateAuthority)?;
         }
     }
 
@@ -126,7 +152,7 @@ fn decode_certificates(kubeconfig: &mut Kubeconfig) -> Result<(), Failure> {
         {
             let file = user.client_certificate.as_deref().map(Path::new);
             text::decode_pem_setting(&mut user.client_certificate_data, file)
-                .map_err(|error| format!("the kubeconfig's client certificate: {error}"))?;
+                .map_err(ClientConfigError::ClientCertificate)?;
         }
     }
     Ok(())

@@ -123,9 +123,11 @@ impl Health {
         let listener = TcpListener::bind(endpoint.address)
             .await
             .map_err(|error| format!("listening on {}: {error}", endpoint.address))?;
-        let (identity, serving_ca) = endpoint.identity()?;
-        let authority = self.gate.as_ref().and_then(|gate| gate.client_ca.as_ref()).unwrap_or(&serving_ca);
-        let tls = limits.config(&identity, authority)?;
+
+        let certificate = endpoint.certificate()?;
+        let client_ca = self.gate.as_ref().and_then(|gate| gate.client_ca.as_ref());
+        let tls = limits.config(&certificate.identity, client_ca.unwrap_or(&certificate.placeholder_ca))?;
+
         let service = tower::service_fn(move |request: Request<hyper::body::Incoming>| {
             let health = self.clone();
             let pages = pages.clone();
@@ -222,21 +224,28 @@ fn read_pem(path: &Path) -> Result<String, Failure> {
     kube_shared_base::text::read(path).map_err(|error| format!("{}: {error}", path.display()).into())
 }
 
+/// The certificate with which an [`Endpoint`] is served.
+pub(crate) struct ServingCertificate {
+    pub(crate) identity: Identity,
+    /// The PEM client CA to use if none is configured, since a TLS configuration needs one. [`DelegatedAuth`]
+    /// then ignores client certificates.
+    pub(crate) placeholder_ca: String,
+}
+
 impl Endpoint {
-    /// Returns the serving certificate, and a placeholder client CA for the TLS configuration that has signed
-    /// no client certificates.
-    pub(crate) fn identity(&self) -> Result<(Identity, String), Failure> {
+    /// Reads the serving certificate, or generates one if no files are configured.
+    pub(crate) fn certificate(&self) -> Result<ServingCertificate, Failure> {
         if let Some((cert, key)) = &self.identity {
             let identity = Identity { cert_pem: read_pem(cert)?, key_pem: read_pem(key)? };
-            let ca = identity.cert_pem.clone();
-            return Ok((identity, ca));
+            let placeholder_ca = identity.cert_pem.clone();
+            return Ok(ServingCertificate { identity, placeholder_ca });
         }
 
         let dir = tempfile::tempdir()?;
         let pki = Pki::open(dir.path(), jiff::Timestamp::now())?;
         let ips = [IpAddr::from([127, 0, 0, 1]), self.address.ip()];
         let identity = pki.server("serving", "localhost", &["localhost"], &ips)?;
-        Ok((identity, pki.ca_pem().to_owned()))
+        Ok(ServingCertificate { identity, placeholder_ca: pki.ca_pem().to_owned() })
     }
 }
 

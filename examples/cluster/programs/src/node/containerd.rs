@@ -20,11 +20,30 @@ use crate::node::demo_image::{ROLES, role_files};
 const LIST_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+const REQUIREMENT: &str = "under CRI, the control plane's static pods need containerd and its `ctr`";
+
+/// The reason why containerd does not get the image.
+#[derive(Debug, thiserror::Error)]
+enum ImportError {
+    /// `ctr` cannot be started, or its input cannot be written.
+    #[error("{}: ctr: {cause}", REQUIREMENT)]
+    Io {
+        #[source]
+        cause: io::Error,
+    },
+    #[error("{}: {stderr}", REQUIREMENT)]
+    CtrFailed { stderr: String },
+    /// `ctr` has succeeded, but CRI does not report the image within [`LIST_TIMEOUT`].
+    #[error("containerd does not list {}", ROLES)]
+    NotListed,
+}
+
 /// Checks that `ctr` reaches a containerd at `socket`.
 pub async fn check(socket: &Path) -> Result<(), Failure> {
     let mut command = ctr(socket);
     command.arg("version");
-    explain(spawn_blocking(move || command.output()).await?)
+    let output = spawn_blocking(move || command.output()).await?;
+    Ok(ensure_success(output)?)
 }
 
 /// Imports the image [`ROLES`], unless containerd has that of this executable.
@@ -39,14 +58,15 @@ pub async fn import_roles(socket: &Path, images: &dyn ImageService) -> Result<()
     // CRI unpacks the image with its own snapshotter, which need not be the default of `ctr`.
     let mut command = ctr(socket);
     command.args(["images", "import", "--no-unpack", "-"]);
-    explain(spawn_blocking(move || archive.pipe_into(command)).await?)?;
+    let output = spawn_blocking(move || archive.pipe_into(command)).await?;
+    ensure_success(output)?;
 
     let listed = async {
         while !has_roles_image(images, &id).await {
             sleep(POLL_INTERVAL).await;
         }
     };
-    timeout(LIST_TIMEOUT, listed).await.map_err(|_| format!("containerd does not list {ROLES}").into())
+    timeout(LIST_TIMEOUT, listed).await.map_err(|_elapsed| ImportError::NotListed.into())
 }
 
 /// Whether CRI lists [`ROLES`] with this image ID. A failed request counts as a missing image.
@@ -60,13 +80,13 @@ fn ctr(socket: &Path) -> Command {
     command
 }
 
-fn explain(output: io::Result<Output>) -> Result<(), Failure> {
-    let cause = match output {
-        Ok(output) if output.status.success() => return Ok(()),
-        Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
-        Err(error) => format!("ctr: {error}"),
-    };
-    Err(format!("under CRI, the control plane's static pods need containerd and its `ctr`: {cause}").into())
+fn ensure_success(output: io::Result<Output>) -> Result<(), ImportError> {
+    let output = output.map_err(|cause| ImportError::Io { cause })?;
+    if !output.status.success() {
+        let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        return Err(ImportError::CtrFailed { stderr });
+    }
+    Ok(())
 }
 
 /// An image of one layer, in the format of `docker save`. The files are read twice, to keep them out of memory.

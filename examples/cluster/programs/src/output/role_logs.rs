@@ -45,11 +45,29 @@ impl Role {
     }
 }
 
-#[derive(Debug, Default)]
-struct ComponentLog {
-    /// Output buffered before the log file was opened.
-    buffered: Vec<u8>,
-    file: Option<(PathBuf, File)>,
+#[derive(Debug)]
+enum ComponentLog {
+    /// The log file is not open yet, so the output is kept in memory.
+    Buffering(Vec<u8>),
+    /// The path is kept to reopen the file after a rotation.
+    Open { path: PathBuf, file: File },
+}
+
+impl ComponentLog {
+    fn append(&mut self, entry: &[u8]) {
+        match self {
+            Self::Buffering(buffer) => {
+                let has_room = buffer.len() + entry.len() <= MAX_BUFFERED_BYTES;
+                if has_room {
+                    buffer.extend_from_slice(entry);
+                }
+            }
+            Self::Open { file, .. } => {
+                // A write error, such as a full disk, cannot be logged from within the logger.
+                let _ = file.write_all(entry);
+            }
+        }
+    }
 }
 
 static LOGS: Mutex<BTreeMap<&'static str, ComponentLog>> = Mutex::new(BTreeMap::new());
@@ -78,15 +96,11 @@ pub fn say(component: &str, text: &str) {
 fn write(role: &'static str, text: &[u8]) {
     let mut logs = LOGS.lock();
     let now = Timestamp::now();
-    let log = logs.entry(role).or_default();
+    let log = logs.entry(role).or_insert(ComponentLog::Buffering(Vec::new()));
     for line in text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
+        // In the CRI log format, `F` marks a full line.
         let entry = [format!("{now} stderr F ").as_bytes(), line, b"\n"].concat();
-        match &mut log.file {
-            // Write errors, such as a full disk, cannot be handled here.
-            Some((_, file)) => drop(file.write_all(&entry)),
-            None if log.buffered.len() + entry.len() <= MAX_BUFFERED_BYTES => log.buffered.extend(entry),
-            None => {}
-        }
+        log.append(&entry);
     }
 }
 
@@ -102,10 +116,11 @@ pub fn open(role: &str, path: &Path) -> io::Result<()> {
     let mut file = File::options().create(true).append(true).open(path)?;
 
     let mut logs = LOGS.lock();
-    let log = logs.entry(role.log_name).or_default();
-    // A full disk loses these lines like any later ones, and does not fail the component.
-    drop(file.write_all(&std::mem::take(&mut log.buffered)));
-    log.file = Some((path.to_owned(), file));
+    if let Some(ComponentLog::Buffering(buffer)) = logs.get(role.log_name) {
+        // A full disk loses these lines like any later ones, and does not fail the component.
+        let _ = file.write_all(buffer);
+    }
+    logs.insert(role.log_name, ComponentLog::Open { path: path.to_owned(), file });
     Ok(())
 }
 
@@ -115,8 +130,8 @@ pub fn open(role: &str, path: &Path) -> io::Result<()> {
 /// Fails if the file cannot be created.
 pub fn reopen(role: &str) -> io::Result<()> {
     let path = match LOGS.lock().get(role) {
-        Some(ComponentLog { file: Some((path, _)), .. }) => path.clone(),
-        _ => return Ok(()),
+        Some(ComponentLog::Open { path, .. }) => path.clone(),
+        Some(ComponentLog::Buffering(_)) | None => return Ok(()),
     };
     open(role, &path)
 }

@@ -80,6 +80,14 @@ fn read(path: &Path) -> Result<String, Failure> {
         .with_kind(ErrorKind::InvalidConfig)
 }
 
+/// A store in etcd, by the layout of its keys.
+pub(crate) enum OpenedStore {
+    /// The store's keys start with `/registry`. It adds any other configured prefix itself.
+    Own(Arc<dyn Store>),
+    /// An upstream cluster keeps its objects directly below the non-default `prefix`. The store is the whole etcd.
+    Stock { store: Arc<dyn Store>, prefix: String },
+}
+
 /// Opens the store in an etcd.
 #[derive(Debug)]
 pub struct EtcdConnector {
@@ -118,20 +126,16 @@ impl EtcdConnector {
     /// under the prefix.
     pub async fn open(&self, urls: &[String]) -> Result<Arc<dyn Store>, Failure> {
         match self.open_any(urls).await? {
-            (store, None) => Ok(store),
-            (_, Some(prefix)) => Err(ErrorKind::WrongStore.because(format!(
+            OpenedStore::Own(store) => Ok(store),
+            OpenedStore::Stock { prefix, .. } => Err(ErrorKind::WrongStore.because(format!(
                 "etcd holds a stock Kubernetes cluster's objects below {prefix}; nothing was written. \
                 Serve them with kube-apiserver, or use another --etcd-prefix"
             ))),
         }
     }
 
-    /// Opens the etcd store. If an upstream Kubernetes cluster keeps its objects under the configured
-    /// non-default prefix, returns the store without a key prefix, together with that prefix.
-    pub(crate) async fn open_any(
-        &self,
-        urls: &[String],
-    ) -> Result<(Arc<dyn Store>, Option<String>), Failure> {
+    /// Like [`open`](Self::open), but also accepts the objects of an upstream Kubernetes cluster.
+    pub(crate) async fn open_any(&self, urls: &[String]) -> Result<OpenedStore, Failure> {
         let config = self.config(urls)?;
         let deadline = Instant::now() + STARTUP_TIMEOUT;
         let mut outage = Outage::default();
@@ -148,12 +152,12 @@ impl EtcdConnector {
 
         let prefix = format!("/{}", self.options.prefix.trim_matches('/'));
         if prefix == DEFAULT_PREFIX || prefix == "/" {
-            return Ok((store, None));
+            return Ok(OpenedStore::Own(store));
         }
         if has_stock_cluster(&*store, &prefix).await? {
-            return Ok((store, Some(prefix)));
+            return Ok(OpenedStore::Stock { store, prefix });
         }
-        Ok((Arc::new(RootedStore::new(store, prefix)), None))
+        Ok(OpenedStore::Own(Arc::new(RootedStore::new(store, prefix))))
     }
 
     /// Waits without a timeout until etcd serves a linearizable read, then opens the store.

@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use crate::failure::{ErrorKind, about};
 use crate::storage::kubeconfig;
 
+/// Reads a file, or returns `None` if it does not exist. Malformed JSON is a [`ErrorKind::DataLoss`].
 pub fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Failure> {
     let corrupt = |error| ErrorKind::DataLoss.because(format!("{}: {error}", path.display()));
     match std::fs::read(path) {

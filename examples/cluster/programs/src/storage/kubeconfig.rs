@@ -24,6 +24,20 @@ const STALE_LOCK_AGE: Duration = Duration::from_secs(60);
 const LOCK_RETRIES: usize = 40;
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
+/// The reason why a kubeconfig cannot be edited.
+#[derive(Debug, thiserror::Error)]
+enum EditError {
+    #[error("{}: not a regular file", path.display())]
+    NotRegularFile { path: PathBuf },
+    #[error("{}: {cause}", path.display())]
+    Io { path: PathBuf, cause: std::io::Error },
+    /// The change cannot be applied to the file's text.
+    #[error("{}: {cause}; it was left as it is", path.display())]
+    Rejected { path: PathBuf, cause: Failure },
+    #[error("{} exists: another program is writing the kubeconfig", lock.display())]
+    Locked { lock: PathBuf },
+}
+
 /// Adds the cluster at `server` to a kubeconfig, like `kubectl config`. Other entries, the file's owner and
 /// symlinks are preserved, and `FILE.lock` excludes other writers. If root creates the file in a user's home,
 /// the file and any new directories belong to that user.
@@ -110,12 +124,12 @@ pub fn export_hint(path: &Path) -> String {
 pub fn read(path: &Path) -> Result<String, Failure> {
     // An edit would replace a device such as /dev/null.
     if path.exists() && !path.is_file() {
-        return Err(format!("{}: not a regular file", path.display()).into());
+        return Err(EditError::NotRegularFile { path: path.to_owned() }.into());
     }
 
     match kube_shared_base::text::read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
-        text => text.map_err(|error| file_error(path, &error)),
+        text => text.map_err(|error| file_error(path, error)),
     }
 }
 
@@ -129,16 +143,16 @@ pub fn edit(path: &Path, change: impl Fn(&str) -> Result<Option<String>, Failure
     }
 
     let owner = FileOwner::for_new_file(&target);
-    create_parents(&target, owner).map_err(|error| file_error(path, &error))?;
+    create_parents(&target, owner).map_err(|error| file_error(path, error))?;
 
     // Another writer may have changed the file before the lock was taken, so it is read again.
     let _lock = KubeconfigLock::acquire(&target)?;
     let Some(text) = changed_text(&target, &change)? else { return Ok(()) };
-    replace_as(&target, &text, owner).map_err(|error| file_error(path, &error))
+    replace_as(&target, &text, owner).map_err(|error| file_error(path, error))
 }
 
-fn file_error(path: &Path, error: &std::io::Error) -> Failure {
-    format!("{}: {error}", path.display()).into()
+fn file_error(path: &Path, cause: std::io::Error) -> Failure {
+    EditError::Io { path: path.to_owned(), cause }.into()
 }
 
 /// Returns the file's text after `change`, or `None` if it stays the same.
@@ -147,8 +161,7 @@ fn changed_text(
     change: &impl Fn(&str) -> Result<Option<String>, Failure>,
 ) -> Result<Option<String>, Failure> {
     let existing = read(path)?;
-    let text =
-        change(&existing).map_err(|error| format!("{}: {error}; it was left as it is", path.display()))?;
+    let text = change(&existing).map_err(|cause| EditError::Rejected { path: path.to_owned(), cause })?;
     Ok(text.filter(|text| *text != existing))
 }
 
@@ -221,10 +234,8 @@ impl KubeconfigLock {
 
         match create_when_absent(&lock) {
             Ok(_) => Ok(Self(lock)),
-            Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-                Err(format!("{} exists: another program is writing the kubeconfig", lock.display()).into())
-            }
-            Err(error) => Err(format!("{}: {error}", lock.display()).into()),
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => Err(EditError::Locked { lock }.into()),
+            Err(error) => Err(file_error(&lock, error)),
         }
     }
 }

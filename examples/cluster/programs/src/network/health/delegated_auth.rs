@@ -16,12 +16,18 @@ use super::TextResponse;
 /// Authenticates requests with TokenReview and authorizes them with SubjectAccessReview.
 #[derive(Clone)]
 pub struct DelegatedAuth {
-    token_reviews: Option<Api<TokenReview>>,
-    access_reviews: Option<Api<SubjectAccessReview>>,
+    /// The API server to ask. Without one, every token is rejected and no user is authorized.
+    reviews: Option<ReviewApis>,
     /// The PEM CA that verifies client certificates.
     pub(super) client_ca: Option<String>,
     /// The paths that anybody may get. A final `*` matches any rest.
     always_allowed: Vec<String>,
+}
+
+#[derive(Clone)]
+struct ReviewApis {
+    token: Api<TokenReview>,
+    access: Api<SubjectAccessReview>,
 }
 
 impl std::fmt::Debug for DelegatedAuth {
@@ -33,17 +39,13 @@ impl std::fmt::Debug for DelegatedAuth {
 impl DelegatedAuth {
     /// Creates a delegate that sends TokenReviews with `authn_client` and SubjectAccessReviews with `authz_client`.
     pub fn new(authn_client: Client, authz_client: Client) -> Self {
-        Self {
-            token_reviews: Some(Api::all(authn_client)),
-            access_reviews: Some(Api::all(authz_client)),
-            client_ca: None,
-            always_allowed: Vec::new(),
-        }
+        let reviews = ReviewApis { token: Api::all(authn_client), access: Api::all(authz_client) };
+        Self { reviews: Some(reviews), client_ca: None, always_allowed: Vec::new() }
     }
 
     /// Creates a delegate without an API server, which denies every request.
     pub(crate) fn deny_all() -> Self {
-        Self { token_reviews: None, access_reviews: None, client_ca: None, always_allowed: Vec::new() }
+        Self { reviews: None, client_ca: None, always_allowed: Vec::new() }
     }
 
     pub(crate) fn always_allowing(self, paths: Vec<String>) -> Self {
@@ -100,7 +102,7 @@ impl DelegatedAuth {
     }
 
     async fn authenticate_token(&self, token: &str) -> kube::Result<Option<UserInfo>> {
-        let Some(reviews) = &self.token_reviews else { return Ok(None) };
+        let Some(ReviewApis { token: reviews, .. }) = &self.reviews else { return Ok(None) };
         let spec = TokenReviewSpec { token: Field::of(token.to_owned()), ..TokenReviewSpec::default() };
         let review = TokenReview { spec, ..TokenReview::default() };
         let status = reviews.create(&PostParams::default(), &review).await?.status.unwrap_or_default();
@@ -108,7 +110,7 @@ impl DelegatedAuth {
     }
 
     async fn can_get(&self, user: UserInfo, path: &str) -> kube::Result<bool> {
-        let Some(reviews) = &self.access_reviews else { return Ok(false) };
+        let Some(ReviewApis { access: reviews, .. }) = &self.reviews else { return Ok(false) };
         let attributes = NonResourceAttributes { path: Some(path.to_owned()), verb: Some("get".to_owned()) };
         let spec = SubjectAccessReviewSpec {
             user: user.username,

@@ -55,10 +55,14 @@ pub(crate) async fn serve(
 
     loop {
         let slot = slots.clone().acquire_owned().await?;
-        let Ok((stream, _)) = listener.accept().await else {
-            // An error such as a lack of file descriptors would repeat at once.
-            tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
-            continue;
+        let stream = match listener.accept().await {
+            Ok((stream, _)) => stream,
+            Err(error) => {
+                // An error such as a lack of file descriptors would repeat at once.
+                tracing::debug!(%error, %address, "failed to accept a connection; retrying");
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+                continue;
+            }
         };
 
         let handler = handler.clone();

@@ -21,6 +21,22 @@ const CNI_CACHE_DIR: &str = "network/cni";
 const NETNS_DIR: &str = "/run/netns";
 const REMEDY: &str = "or remove them first: `cluster --clean`, or drain the node";
 
+/// The reason why the CNI flags are refused.
+#[derive(Debug, thiserror::Error)]
+enum CniFlagError {
+    #[error("--cni replaces the built-in network, and --cni-chaining extends it: choose one")]
+    BothModes,
+    #[error("--cni-conf-dir, --cni-bin-dir and the other --cni-* flags {reason}")]
+    UnusedSettings { reason: String },
+    #[error("--cni-chaining is for `cluster` and `cluster join`")]
+    ChainingUnsupported,
+    #[error("this node has pods on the built-in network: omit --cni, {}", REMEDY)]
+    PodsOnBuiltInNetwork,
+    /// The pods were attached in the mode that `flag` selects.
+    #[error("this node has pods on a CNI network: add {flag}, {}", REMEDY)]
+    PodsOnCniNetwork { flag: &'static str },
+}
+
 /// The options for CNI plugins in a node's pod network.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -114,7 +130,7 @@ pub fn merge(options: &CniOptions, earlier: CniOptions) -> CniOptions {
 /// Rejects `--cni` together with `--cni-chaining`, and CNI settings that are given without either.
 pub fn check(options: &CniOptions) -> Result<(), Failure> {
     if options.is_on() && options.is_chaining() {
-        return Err("--cni replaces the built-in network, and --cni-chaining extends it: choose one".into());
+        return Err(CniFlagError::BothModes.into());
     }
     if options.mode().is_none() {
         reject_settings(options, "need --cni")?;
@@ -124,10 +140,10 @@ pub fn check(options: &CniOptions) -> Result<(), Failure> {
 
 /// Rejects CNI settings when this process will not run any plugins.
 pub(crate) fn reject_settings(options: &CniOptions, reason: &str) -> Result<(), Failure> {
-    let without_settings =
-        CniOptions { cni: options.cni, cni_chaining: options.cni_chaining, ..CniOptions::default() };
-    if options.is_chaining() || *options != without_settings {
-        return Err(format!("--cni-conf-dir, --cni-bin-dir and the other --cni-* flags {reason}").into());
+    let has_plugin_settings =
+        options.cni_conf_dir.is_some() || !options.cni_bin_dir.is_empty() || options.cni_timeout.is_some();
+    if options.is_chaining() || has_plugin_settings {
+        return Err(CniFlagError::UnusedSettings { reason: reason.to_owned() }.into());
     }
     Ok(())
 }
@@ -154,14 +170,14 @@ pub async fn choose(
             json_file::write(&dir.join(SAVED_FLAGS_FILE), options)?;
             Ok(Arc::new(plugins))
         }
-        Some(CniMode::Chaining) => Err("--cni-chaining is for `cluster` and `cluster join`".into()),
+        Some(CniMode::Chaining) => Err(CniFlagError::ChainingUnsupported.into()),
     }
 }
 
 /// Undoes the built-in network's changes to the host. Fails if pods are still attached to it.
 async fn remove_built_in(built_in: &RoutedNetwork) -> Result<(), Failure> {
     if built_in.has_pods().await {
-        return Err(format!("this node has pods on the built-in network: omit --cni, {REMEDY}").into());
+        return Err(CniFlagError::PodsOnBuiltInNetwork.into());
     }
     if built_in.has_changed_host() {
         built_in.cleanup().await?;
@@ -192,8 +208,7 @@ async fn checked_plugins(options: &CniOptions, dir: &Path) -> Result<CniNetwork,
     };
 
     if options.mode() != Some(saved_mode) && plugins.has_pods().await? {
-        let flag = saved_mode.flag();
-        return Err(format!("this node has pods on a CNI network: add {flag}, {REMEDY}").into());
+        return Err(CniFlagError::PodsOnCniNetwork { flag: saved_mode.flag() }.into());
     }
     Ok(plugins)
 }

@@ -65,7 +65,7 @@ const ANY_CONTENT: &str = ".*";
 /// A pattern that matches no name, because no name is empty.
 const NO_NAMES: &str = "";
 /// The path of the data directory, relative to itself.
-const ROOT: &str = "";
+pub(super) const ROOT: &str = "";
 
 /// The top-level files.
 const FILES: &[KnownFile] = &[

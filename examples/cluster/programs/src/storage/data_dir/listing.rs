@@ -29,7 +29,7 @@ pub(super) struct Listing {
 impl Listing {
     pub(super) fn read(root: &Path) -> Self {
         let mut listing = Self::default();
-        listing.add_dir(root, "");
+        listing.add_dir(root, layout::ROOT);
 
         let ignored = compile(layout::IGNORED);
         listing.foreign.retain(|path| !ignored.is_match(path.rsplit('/').next().unwrap_or(path)));
@@ -41,14 +41,17 @@ impl Listing {
 
         for name in names(&root.join(dir)) {
             let path = if dir.is_empty() { name.clone() } else { format!("{dir}/{name}") };
-            let original_name = layout::original_name(&name);
-
             if is_own_dir(root, &path) {
                 self.add_dir(root, &path);
                 self.dirs.push(path);
-            } else if (!original_name.is_empty() && generated.is_match(original_name))
-                || has_own_format(root, dir, &name)
-            {
+                continue;
+            }
+
+            // The original name of `.damaged` is empty, and would match the pattern of a directory that has no
+            // generated names.
+            let original_name = layout::original_name(&name);
+            let has_generated_name = !original_name.is_empty() && generated.is_match(original_name);
+            if has_generated_name || has_own_format(root, dir, &name) {
                 self.generated.push(path);
             } else {
                 self.foreign.push(path);
@@ -81,8 +84,10 @@ impl Listing {
         let mut unrelated = Vec::new();
         for path in &self.foreign {
             // Beside a configuration file, a file of a kind that it usually refers to needs no mention.
+            let is_usual_companion = !config_texts.is_empty() && configuration.is_match(path);
             let is_related = prepared.is_match(path)
-                || config_texts.iter().any(|text| configuration.is_match(path) || mentions(text, path))
+                || is_usual_companion
+                || config_texts.iter().any(|text| mentions(text, path))
                 || (path.starts_with("images/") && is_image(&root.join(path)))
                 || is_own_output(&root.join(path));
             if !is_related {
@@ -96,17 +101,21 @@ impl Listing {
 /// Whether `path` is a directory that the cluster uses, or has set aside.
 fn is_own_dir(root: &Path, path: &str) -> bool {
     match layout::original_path(path) {
-        "" => layout::is_set_aside_dir(root, path),
+        // A directory that was set aside is laid out like the data directory itself.
+        layout::ROOT => layout::is_set_aside_dir(root, path),
         original => layout::dir_pattern(original).is_some() && root.join(path).is_dir(),
     }
 }
 
 /// Whether the entry `name` of `dir` is the cluster's, although it is not among the generated names.
 fn has_own_format(root: &Path, dir: &str, name: &str) -> bool {
+    if dir == layout::ROOT {
+        return layout::has_own_format(root, name);
+    }
+
     match layout::original_path(dir) {
-        "" if dir.is_empty() => layout::has_own_format(root, name),
-        // A restore also sets damaged files aside.
-        "" => layout::is_file_name(name),
+        // `dir` was set aside. A restore also does that with damaged files, so only the name can be checked.
+        layout::ROOT => layout::is_file_name(name),
         "volumes" => layout::is_recorded_volume(&root.join(dir), name),
         _ => false,
     }

@@ -44,6 +44,27 @@ pub(crate) enum InitialClusterError {
     PeerUrlMismatch { name: String, listed: String, advertised: String },
 }
 
+/// The reason why a data directory without a member cannot become one.
+#[derive(Debug, thiserror::Error)]
+enum MembershipError {
+    #[error(
+        "the data directory holds no member, and --initial-cluster-state=existing names no other member: its data \
+         is lost"
+    )]
+    DataLost,
+    #[error(
+        "the data directory holds a store that the other members do not have: start it as the only member and add \
+         the others"
+    )]
+    UnreplicatedStore,
+    #[error("--initial-cluster does not name this member")]
+    NotInitialMember,
+    #[error("the cluster has no member at {peer_urls:?}: add it first")]
+    NotAdded { peer_urls: Vec<String> },
+    #[error("member {id:x} has already been bootstrapped: remove it and add another")]
+    AlreadyStarted { id: u64 },
+}
+
 impl InitialClusterConfig {
     /// Returns the peer URLs of each initial member by name, including this member.
     ///
@@ -87,21 +108,13 @@ impl InitialClusterConfig {
         let others = self.named()?.into_iter().filter(|(name, _)| *name != self.name);
         let others: Vec<String> = others.flat_map(|(_, urls)| urls).collect();
         if self.exists && others.is_empty() {
-            return Err(
-                "the data directory holds no member, and --initial-cluster-state=existing names no other \
-                member: its data is lost"
-                    .into(),
-            );
+            return Err(MembershipError::DataLost.into());
         }
         if self.exists {
             return self.join(&others, tls).await;
         }
         if !others.is_empty() && !is_empty(engine) {
-            return Err(
-                "the data directory holds a store that the other members do not have: start it as the only member \
-                and add the others"
-                    .into(),
-            );
+            return Err(MembershipError::UnreplicatedStore.into());
         }
         self.bootstrap(&others, tls).await
     }
@@ -109,7 +122,7 @@ impl InitialClusterConfig {
     async fn bootstrap(&self, others: &[String], tls: Option<&PeerTls>) -> Result<MemberIdentity, Failure> {
         let (cluster, known) = derive_cluster_ids(&self.token, self.named()?);
         let this_member = known.iter().find(|member| member.name == self.name);
-        let id = this_member.ok_or("--initial-cluster does not name this member")?.id;
+        let id = this_member.ok_or(MembershipError::NotInitialMember)?.id;
 
         // The other members of a new cluster need not be up yet, so a failed request is no error.
         if let Ok((peer_cluster, members)) = ask_for_members(others, tls).await
@@ -127,8 +140,8 @@ impl InitialClusterConfig {
         let (cluster, members) = ask_for_members(others, tls).await?;
         let this_member =
             members.iter().find(|member| member.peer_urls.iter().any(|url| self.peer_urls.contains(url)));
-        let this_member = this_member
-            .ok_or_else(|| format!("the cluster has no member at {:?}: add it first", self.peer_urls))?;
+        let this_member =
+            this_member.ok_or_else(|| MembershipError::NotAdded { peer_urls: self.peer_urls.clone() })?;
         reject_if_started(this_member)?;
         Ok(MemberIdentity { cluster, id: this_member.id, start: BootstrapMode::Join, members })
     }
@@ -136,12 +149,13 @@ impl InitialClusterConfig {
 
 /// Rejects a member that has started before: it may have voted before losing its disk, so it must not restart
 /// empty.
-fn reject_if_started(this_member: &MemberInfo) -> Result<(), Failure> {
-    if this_member.client_urls.is_empty() {
-        return Ok(());
+fn reject_if_started(this_member: &MemberInfo) -> Result<(), MembershipError> {
+    // A member publishes its client URLs once it runs.
+    let has_started = !this_member.client_urls.is_empty();
+    if has_started {
+        return Err(MembershipError::AlreadyStarted { id: this_member.id });
     }
-    Err(format!("member {:x} has already been bootstrapped: remove it and add another", this_member.id)
-        .into())
+    Ok(())
 }
 
 fn is_empty(engine: &dyn Engine) -> bool {

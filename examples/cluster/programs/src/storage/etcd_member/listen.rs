@@ -26,25 +26,50 @@ pub struct BoundListener {
 /// # Errors
 /// Fails if the URL is invalid or the address is in use.
 pub async fn listen(url: &str, tls: Option<&Arc<rustls::ServerConfig>>) -> Result<BoundListener, Failure> {
-    let failed = |error: io::Error| format!("{url}: {error}");
-    let (scheme, address) = url.split_once("://").ok_or_else(|| format!("{url}: not a URL"))?;
-    let tls = match (scheme, tls) {
-        ("https", Some(tls)) => Some(watch::channel(Arc::clone(tls)).1),
-        ("https", None) => {
-            return Err(format!("{url}: needs --cert-file, --key-file and --trusted-ca-file").into());
+    bind(url, tls).await.map_err(|source| ListenError { url: url.to_owned(), source }.into())
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{url}: {source}")]
+struct ListenError {
+    url: String,
+    source: BindError,
+}
+
+/// The reason why a URL cannot be listened on.
+#[derive(Debug, thiserror::Error)]
+enum BindError {
+    #[error("not a URL")]
+    NotUrl,
+    #[error("expected http, https or unix")]
+    UnknownScheme,
+    #[error("needs --cert-file, --key-file and --trusted-ca-file")]
+    MissingTls,
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+async fn bind(url: &str, tls: Option<&Arc<rustls::ServerConfig>>) -> Result<BoundListener, BindError> {
+    let (scheme, address) = url.split_once("://").ok_or(BindError::NotUrl)?;
+    match scheme {
+        "http" => Ok(BoundListener { listener: bind_tcp(address).await?, tls: None }),
+        "https" => {
+            let config = tls.ok_or(BindError::MissingTls)?;
+            // The configuration is fixed, so the sender is not kept.
+            let (_, tls) = watch::channel(Arc::clone(config));
+            Ok(BoundListener { listener: bind_tcp(address).await?, tls: Some(tls) })
         }
-        ("http" | "unix", _) => None,
-        _ => return Err(format!("{url}: expected http, https or unix").into()),
-    };
-    let listener = match scheme {
         "unix" => {
-            let listener = bind_unix(Path::new(address)).map_err(failed)?;
-            fs::set_permissions(address, fs::Permissions::from_mode(0o600)).map_err(failed)?;
-            listener.into()
+            let listener = bind_unix(Path::new(address))?;
+            fs::set_permissions(address, fs::Permissions::from_mode(0o600))?;
+            Ok(BoundListener { listener: listener.into(), tls: None })
         }
-        _ => TcpListener::bind(address.trim_end_matches('/')).await.map_err(failed)?.into(),
-    };
-    Ok(BoundListener { listener, tls })
+        _ => Err(BindError::UnknownScheme),
+    }
+}
+
+async fn bind_tcp(address: &str) -> io::Result<Listener> {
+    Ok(TcpListener::bind(address.trim_end_matches('/')).await?.into())
 }
 
 /// Binds a Unix socket. A stale socket left by a killed process is replaced, but a socket that is being

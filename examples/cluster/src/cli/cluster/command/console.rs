@@ -99,6 +99,8 @@ async fn serve(listener: TcpListener, console: Console) {
                         .serve_connection(TokioIo::new(stream), service);
                     connections.spawn(connection.with_upgrades());
                 }
+                // The listener stays usable after an aborted connection or a lack of file descriptors, so the
+                // open connections are kept.
                 Err(_) => tokio::time::sleep(ACCEPT_RETRY_DELAY).await,
             },
         }

@@ -67,10 +67,12 @@ impl ImageCommand {
     }
 
     fn run_blocking(&self) -> Result<(), Failure> {
-        let cluster = match (&self.cluster, &self.action) {
-            (Some(name), _) => Some(self.clusters_dir.clusters().open(name)?),
-            (None, ImageAction::Remove { .. }) => None,
-            (None, _) => self.clusters_dir.announce_current_cluster(&self.data_dir),
+        // Only `load` and `list` default to the current context. `remove` acts on a named cluster only by its name.
+        let follows_context = matches!(self.action, ImageAction::Load { .. } | ImageAction::List);
+        let cluster = match &self.cluster {
+            Some(name) => Some(self.clusters_dir.clusters().open(name)?),
+            None if follows_context => self.clusters_dir.announce_current_cluster(&self.data_dir),
+            None => None,
         };
         if let Some(cluster) = cluster {
             return named::run(&self.action, &cluster);

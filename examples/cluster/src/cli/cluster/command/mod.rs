@@ -170,15 +170,26 @@ impl Command {
     /// Returns the configuration of the machine that this command starts, or `None` if the command starts no
     /// machine.
     pub(super) fn into_config(self) -> Result<Option<MachineConfig>, Failure> {
+        if self.is_one_time() {
+            return Ok(None);
+        }
+
         match self.subcommand {
-            None if self.flags.clean || self.flags.certificates_only => Ok(None),
             None => self.flags.try_into().map(Some),
-            Some(ClusterSubcommand::Join(flags)) if flags.is_one_time() => Ok(None),
             Some(ClusterSubcommand::Join(flags)) => {
                 let (config, _request) = flags.into_config();
                 Ok(Some(config))
             }
             Some(_) => Ok(None),
+        }
+    }
+
+    /// Returns whether a flag turns `cluster` or `cluster join` from a regular start into a one-time action.
+    fn is_one_time(&self) -> bool {
+        match &self.subcommand {
+            None => self.flags.clean || self.flags.certificates_only,
+            Some(ClusterSubcommand::Join(flags)) => flags.is_one_time(),
+            Some(_) => false,
         }
     }
 
@@ -203,7 +214,7 @@ impl Command {
     /// Returns how to log: a machine follows its flags, and other commands log only warnings.
     pub(super) fn log_setup(&self) -> LogSetup<'static> {
         match &self.subcommand {
-            None if self.flags.clean || self.flags.certificates_only => LogSetup::command(),
+            None if self.is_one_time() => LogSetup::command(),
             None => LogSetup::server(self.flags.log),
             Some(ClusterSubcommand::Join(flags)) => flags.log_setup(),
             Some(ClusterSubcommand::Runtime(_) | ClusterSubcommand::CsiDriver(_)) => {

@@ -21,6 +21,10 @@ use super::status::OutputFormat;
 const TIMEOUT: Duration = Duration::from_secs(300);
 const EXIT_NOT_RUN: u8 = 2;
 
+// The documented values of `Endpoint::name` for a named cluster's ingress.
+const HTTP_INGRESS: &str = "HTTP ingress";
+const HTTPS_INGRESS: &str = "HTTPS ingress";
+
 #[derive(Args, Debug)]
 #[command(after_help = "Exit status: 0 no findings, 1 findings, 2 could not run.")]
 pub(super) struct WhyCommand {
@@ -139,8 +143,8 @@ impl WhyCommand {
 
         // The addresses that a named cluster publishes may belong to other machines on the host's network.
         let endpoints = cluster.status().await?.endpoints;
-        let http = host_address(&endpoints, "HTTP ingress");
-        let https = host_address(&endpoints, "HTTPS ingress");
+        let http = host_address(&endpoints, HTTP_INGRESS);
+        let https = host_address(&endpoints, HTTPS_INGRESS);
         Ok(diagnoser.with_forwarded_request(http, https))
     }
 }

@@ -83,7 +83,7 @@ fn parse_documents(text: &str) -> Result<Vec<ConfigEntry>, YamlSyntaxError> {
     let mut reader = YamlReader { events, anchors: HashMap::new(), size: 0 };
 
     let mut found = None;
-    while let Some((line, document)) = reader.read_value(0)? {
+    while let Some(LocatedValue { line, value: document }) = reader.read_value(0)? {
         // A `---` at the end of the file starts an empty document, which does no harm.
         if document.is_null() {
             continue;
@@ -111,6 +111,12 @@ struct YamlReader<'t> {
     size: usize,
 }
 
+struct LocatedValue {
+    /// The one-based line at which the value starts.
+    line: usize,
+    value: YamlValue,
+}
+
 struct AnchoredValue {
     value: YamlValue,
     /// The size in events, which each alias adds again.
@@ -134,7 +140,7 @@ impl<'t> YamlReader<'t> {
     }
 
     /// Reads the next value and its line number. Returns `None` at the end of a collection or of the input.
-    fn read_value(&mut self, depth: usize) -> Result<Option<(usize, YamlValue)>, YamlSyntaxError> {
+    fn read_value(&mut self, depth: usize) -> Result<Option<LocatedValue>, YamlSyntaxError> {
         let (event, span) = self.next_event()?;
         let line = span.start.line();
 
@@ -165,7 +171,7 @@ impl<'t> YamlReader<'t> {
             self.anchors
                 .insert(anchor, AnchoredValue { value: value.clone(), size: self.size - size_before });
         }
-        Ok(Some((line, value)))
+        Ok(Some(LocatedValue { line, value }))
     }
 
     fn resolve_alias(&mut self, anchor: usize, line: usize) -> Result<YamlValue, YamlSyntaxError> {
@@ -180,17 +186,17 @@ impl<'t> YamlReader<'t> {
 
     fn read_list(&mut self, depth: usize) -> Result<YamlValue, YamlSyntaxError> {
         let mut items = Vec::new();
-        while let Some((_, item)) = self.read_value(depth)? {
-            items.push(item);
+        while let Some(item) = self.read_value(depth)? {
+            items.push(item.value);
         }
         Ok(YamlValue::List(items))
     }
 
     fn read_map(&mut self, depth: usize) -> Result<YamlValue, YamlSyntaxError> {
         let mut entries = Vec::<ConfigEntry>::new();
-        while let Some((line, key)) = self.read_value(depth)? {
+        while let Some(LocatedValue { line, value: key }) = self.read_value(depth)? {
             let value = self.read_value(depth)?;
-            let (Some(key), Some((_, value))) = (key.text(), value) else {
+            let (Some(key), Some(LocatedValue { value, .. })) = (key.text(), value) else {
                 return Err(YamlSyntaxError::new(line, "a key is a list or a map"));
             };
 

@@ -85,8 +85,10 @@ impl From<BackupFlags> for BackupTarget {
 
 /// Parses `--backup-interval`.
 fn parse_interval(text: &str) -> Result<SignedDuration, Failure> {
-    // Text that is no duration counts as a negative one, so that both get the message with the expected format.
-    let interval = kube_api_values::duration::parse(text).unwrap_or(SignedDuration::MIN);
+    // clap quotes the text, so the message needs only the expected format.
+    let Ok(interval) = kube_api_values::duration::parse(text) else {
+        return Err("expected a duration such as 30m or 12h, or 0s".into());
+    };
     parse::check_backup_interval(interval)?;
     Ok(interval)
 }

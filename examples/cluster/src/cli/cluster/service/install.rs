@@ -114,10 +114,8 @@ fn unit_arguments(flags: &[String]) -> Result<Vec<String>, Failure> {
 
 /// Returns the value of the last `--data-dir` among the flags, or else the default.
 fn data_dir_of(command: &clap::Command, flags: &[String]) -> io::Result<PathBuf> {
-    // Joining with `=` gives `--data-dir DIR` and `--data-dir=DIR` the same form.
-    let selected = merge::select_flags(command, flags, |name| name == "data-dir").join("=");
-    match selected.rsplit_once("--data-dir=") {
-        Some((_, dir)) => host::absolute(dir),
+    match merge::last_value(command, flags, "data-dir") {
+        Some(dir) => host::absolute(&dir),
         None => Ok(host::default_data_dir()),
     }
 }

@@ -72,6 +72,11 @@ pub(crate) fn select_flags(
         .collect()
 }
 
+/// Returns the value of the last flag with this long name.
+pub(super) fn last_value(command: &Command, args: &[String], name: &str) -> Option<String> {
+    split_flags(command, args).into_iter().rfind(|flag| flag.is_long() && flag.name == name)?.value
+}
+
 /// Resolves relative paths in the flags against `cwd`, for a unit with a different working directory.
 pub(super) fn with_absolute_paths(command: &Command, new_args: &[String], cwd: &Path) -> Vec<String> {
     let mut resolved = Vec::new();

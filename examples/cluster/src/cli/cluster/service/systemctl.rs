@@ -1,13 +1,30 @@
 //! Runs systemd's command-line tools.
 
-use kube_cluster_compose::Failure;
-use serde_json::Value;
+use std::io;
+
+use serde::Deserialize;
 use tokio::process::Command;
 
 use super::UNIT_NAME;
 
+/// A failure of `systemctl` or `journalctl`.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ToolError {
+    #[error("{program}: {source}")]
+    Spawn { program: &'static str, source: io::Error },
+    #[error("{program}: {stderr}")]
+    Failed { program: &'static str, stderr: String },
+}
+
+/// A line of the log with `--log-format=json`.
+#[derive(Deserialize)]
+struct LogRecord {
+    level: String,
+    msg: String,
+}
+
 /// Runs `systemctl`, and returns its standard output.
-pub(super) async fn systemctl(arguments: &[&str]) -> Result<String, Failure> {
+pub(super) async fn systemctl(arguments: &[&str]) -> Result<String, ToolError> {
     run("systemctl", arguments).await
 }
 
@@ -25,20 +42,22 @@ fn error_message(line: &str) -> Option<String> {
         return Some(message.to_owned());
     }
 
-    match serde_json::from_str::<Value>(line) {
-        Ok(record) if record["level"] == "error" => record["msg"].as_str().map(str::to_owned),
+    match serde_json::from_str::<LogRecord>(line) {
+        Ok(record) if record.level == "error" => Some(record.msg),
         _ => None,
     }
 }
 
-async fn run(program: &str, arguments: &[&str]) -> Result<String, Failure> {
+async fn run(program: &'static str, arguments: &[&str]) -> Result<String, ToolError> {
     let output = Command::new(program)
         .args(arguments)
         .output()
         .await
-        .map_err(|error| format!("{program}: {error}"))?;
+        .map_err(|source| ToolError::Spawn { program, source })?;
+
     if !output.status.success() {
-        return Err(format!("{program}: {}", String::from_utf8_lossy(&output.stderr).trim()).into());
+        let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        return Err(ToolError::Failed { program, stderr });
     }
     Ok(String::from_utf8_lossy_owned(output.stdout))
 }

@@ -21,6 +21,17 @@ const QUEUE_DIR: &str = "images/.queue";
 const STAGING_FILE: &str = ".staging";
 const MAX_ARCHIVES: usize = 100;
 
+/// The reason why the queue cannot be filled or drained.
+#[derive(Debug, thiserror::Error)]
+enum QueueError {
+    #[error("{} archives are waiting already: start the node", MAX_ARCHIVES)]
+    Full,
+    #[error("{}: {cause}", dir.display())]
+    List { dir: PathBuf, cause: io::Error },
+    #[error("a queued image was not loaded ({cause}): start again, or delete {} from the node", path.display())]
+    Load { path: PathBuf, cause: Failure },
+}
+
 /// Queues an archive for the next start of the node in `data_dir`, and returns its path. `origin` is its file name.
 pub fn push(data_dir: &Path, archive: impl Read, origin: &Path) -> Result<PathBuf, Failure> {
     let dir = data_dir.join(QUEUE_DIR);
@@ -30,7 +41,7 @@ pub fn push(data_dir: &Path, archive: impl Read, origin: &Path) -> Result<PathBu
 
     let queued = list(&dir)?;
     if queued.len() >= MAX_ARCHIVES {
-        return Err(format!("{MAX_ARCHIVES} archives are waiting already: start the node").into());
+        return Err(QueueError::Full.into());
     }
 
     let sequence = queued.last().map_or(0, |last| last.sequence.saturating_add(1));
@@ -62,11 +73,10 @@ pub(super) async fn drain(data_dir: &Path, store: &ImageStore) -> Result<(), Fai
         let _absent = fs::remove_file(dir.join(STAGING_FILE));
     }
 
-    for archive in list(&dir).map_err(|error| format!("{}: {error}", dir.display()))? {
-        archive.load(store).await.map_err(|error| {
-            let path = archive.path.display();
-            format!("a queued image was not loaded ({error}): start again, or delete {path} from the node")
-        })?;
+    let archives = list(&dir).map_err(|cause| QueueError::List { dir, cause })?;
+    for archive in archives {
+        let loaded = archive.load(store).await;
+        loaded.map_err(|cause| QueueError::Load { path: archive.path, cause })?;
     }
     Ok(())
 }

@@ -54,16 +54,22 @@ fn flag_row(command_line: &StartCommandLine, arg: &Arg, setting: Option<Effectiv
     };
 
     if value.is_empty()
-        && source == DEFAULT_SOURCE
+        && source.is_none()
         && let Some(default) = documented_default(arg)
     {
         value = format!("({default})");
     }
+
+    let source = source.unwrap_or_else(|| DEFAULT_SOURCE.to_owned());
     SettingRow { key: config_file::key(arg).to_owned(), value, source }
 }
 
-/// Returns the text of the SOURCE column.
-fn describe_source(command_line: &StartCommandLine, arg: &Arg, setting: Option<&EffectiveSetting>) -> String {
+/// Describes where a flag's value comes from, or returns `None` if nothing sets it and it has its default.
+fn describe_source(
+    command_line: &StartCommandLine,
+    arg: &Arg,
+    setting: Option<&EffectiveSetting>,
+) -> Option<String> {
     // The config file's entries are added as arguments, so clap takes them for the command line too.
     let is_given = command_line.matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine);
     let explicit = match command_line.locations.get(config_file::key(arg)) {
@@ -75,11 +81,11 @@ fn describe_source(command_line: &StartCommandLine, arg: &Arg, setting: Option<&
 
     match (explicit, inherited) {
         (Some(explicit), Some(setting)) if setting.overrides => {
-            format!("{}; overrides {explicit}", setting.origin)
+            Some(format!("{}; overrides {explicit}", setting.origin))
         }
-        (Some(explicit), _) => explicit.to_owned(),
-        (None, Some(setting)) => setting.origin.to_string(),
-        (None, None) => DEFAULT_SOURCE.to_owned(),
+        (Some(explicit), _) => Some(explicit.to_owned()),
+        (None, Some(setting)) => Some(setting.origin.to_string()),
+        (None, None) => None,
     }
 }
 

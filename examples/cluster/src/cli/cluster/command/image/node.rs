@@ -72,9 +72,20 @@ impl NodeConnection {
             match serde_json::from_str(&line)? {
                 ImageReply::Progress { received, extracted, layers } => bar.draw(received, extracted, layers),
                 ImageReply::Images(images) => return Ok(images),
-                ImageReply::Error(text) => return Err(text.into()),
+                ImageReply::Error(message) => return Err(RequestError::Failed { message }.into()),
             }
         }
-        Err("the node has stopped".into())
+        Err(RequestError::NodeStopped.into())
     }
+}
+
+/// The reason why a node has not completed a request.
+#[derive(Debug, thiserror::Error)]
+enum RequestError {
+    /// The node has replied with an error, which the protocol carries as text.
+    #[error("{message}")]
+    Failed { message: String },
+    /// The connection has ended before the final reply.
+    #[error("the node has stopped")]
+    NodeStopped,
 }

@@ -17,6 +17,9 @@ use tokio_util::sync::CancellationToken;
 use super::settings::SettingFlags;
 use super::{ClustersDirFlag, HostPortsFlag, interruptible, kubeconfigs, output};
 
+const DEFAULT_WORKERS: u8 = 0;
+const DEFAULT_CONTROL_PLANES: u8 = 1;
+
 #[derive(Args, Debug)]
 #[command(
     after_help = "It also takes the settings of `cluster --help`, such as --gateway-api, --disable or --emulated-version."
@@ -26,10 +29,10 @@ pub(in super::super) struct CreateCommand {
     #[arg(required_unless_present_any = ["kind_config", "config"])]
     name: Option<String>,
     /// The number of worker nodes.
-    #[arg(long, default_value_t = 0, value_name = "N")]
+    #[arg(long, default_value_t = DEFAULT_WORKERS, value_name = "N")]
     workers: u8,
     /// The number of control plane nodes, which also run pods.
-    #[arg(long, default_value_t = 1, value_name = "N")]
+    #[arg(long, default_value_t = DEFAULT_CONTROL_PLANES, value_name = "N")]
     control_planes: u8,
     /// Forward a port of the host, on 127.0.0.1 unless an IP is given, to a port of the first node. Repeatable.
     #[arg(long, value_parser = parse_port, value_name = "[IP:]HOST:NODE[/udp]")]
@@ -124,7 +127,10 @@ impl CreateCommand {
             && let Some(file) = self.config.as_deref()
             && !is_settings_file(file)
         {
-            if self.control_planes != 1 || self.workers != 0 {
+            // clap refuses these flags beside `--kind-config`, but cannot know the format of this file.
+            let sets_node_counts =
+                self.control_planes != DEFAULT_CONTROL_PLANES || self.workers != DEFAULT_WORKERS;
+            if sets_node_counts {
                 return Err("kind's file lists the nodes: omit --workers and --control-planes".into());
             }
             return Ok(InputFiles { kind: Some(file), settings: None });

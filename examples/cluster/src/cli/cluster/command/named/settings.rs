@@ -97,13 +97,14 @@ impl ParsedSettings {
 
 /// Returns whether the nodes that use the path of a flag have it from the host.
 fn is_mounted(flag: &str, path: &Path, nodes: &[NodeSpec]) -> bool {
-    // Each node that writes to the path needs a mount, or `delete` would destroy what it has written.
     match flag {
+        // Each node that writes to these paths needs a mount, or `delete` would destroy what it has written.
         "local-storage-path" => nodes.iter().all(|node| has_writable_mount(node, path)),
         "backup-dir" => nodes
             .iter()
             .filter(|node| node.role == NodeRole::ControlPlane)
             .all(|node| has_writable_mount(node, path)),
+        // The nodes that use any other path are not known here, so a mount in one of them is enough.
         _ => nodes.iter().flat_map(|node| &node.mounts).any(|mount| path.starts_with(&mount.node)),
     }
 }
