@@ -27,14 +27,14 @@ pub(super) fn unready_field(object: &Value) -> Option<String> {
     let replicas = object["spec"]["replicas"].as_i64().unwrap_or(1);
     let scheduled = status["desiredNumberScheduled"].as_i64().unwrap_or(0);
     match built_in_kind(object) {
-        "Deployment" | "StatefulSet" => {
+        Some("Deployment" | "StatefulSet") => {
             wrong_count(status, replicas, &["replicas", "updatedReplicas", "readyReplicas"])
         }
-        "ReplicaSet" | "ReplicationController" => {
+        Some("ReplicaSet" | "ReplicationController") => {
             wrong_count(status, replicas, &["replicas", "readyReplicas"])
         }
-        "DaemonSet" => wrong_count(status, scheduled, &["updatedNumberScheduled", "numberReady"]),
-        "PersistentVolumeClaim" | "PersistentVolume" => {
+        Some("DaemonSet") => wrong_count(status, scheduled, &["updatedNumberScheduled", "numberReady"]),
+        Some("PersistentVolumeClaim" | "PersistentVolume") => {
             differs("status.phase", &status["phase"], &json!("Bound"))
         }
         _ => unmet_condition(object),
@@ -85,7 +85,7 @@ pub(super) fn terminal_failure(object: &Value) -> Option<String> {
         return None;
     }
 
-    match built_in_kind(object) {
+    match built_in_kind(object)? {
         "Job" => items(&status["conditions"])
             .iter()
             .find(|condition| condition["type"] == "Failed" && condition["status"] == "True")
@@ -98,11 +98,11 @@ pub(super) fn terminal_failure(object: &Value) -> Option<String> {
     }
 }
 
-/// Returns the kind of a built-in workload or core object, and an empty string for other objects.
-fn built_in_kind(object: &Value) -> &str {
+/// Returns the kind of a built-in workload or core object. A custom resource may have a kind of the same name.
+fn built_in_kind(object: &Value) -> Option<&str> {
     match text(&object["apiVersion"]) {
-        "v1" | "apps/v1" | "batch/v1" => text(&object["kind"]),
-        _ => "",
+        "v1" | "apps/v1" | "batch/v1" => object["kind"].as_str(),
+        _ => None,
     }
 }
 

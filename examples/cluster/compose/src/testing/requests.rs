@@ -39,15 +39,21 @@ impl LoggedRequest {
     /// Describes a request that has no response yet.
     pub(super) fn new(time: Timestamp, user: &str, info: &RequestInfo, body: &[u8]) -> Self {
         let body = serde_json::from_slice::<Value>(body).unwrap_or_default();
+
+        // A `create` names its object only in the body.
         let name = match info.name.as_str() {
             "" => body["metadata"]["name"].as_str().unwrap_or_default(),
             name => name,
         };
-        let resource = match info.subresource.as_str() {
-            _ if !info.is_resource => info.path.clone(),
-            "" => info.resource.clone(),
-            subresource => format!("{}/{subresource}", info.resource),
+
+        let resource = if !info.is_resource {
+            info.path.clone()
+        } else if info.subresource.is_empty() {
+            info.resource.clone()
+        } else {
+            format!("{}/{}", info.resource, info.subresource)
         };
+
         Self {
             time,
             user: user.to_owned(),

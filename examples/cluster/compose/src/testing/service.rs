@@ -1,13 +1,13 @@
 //! A test cluster's API as a `tower::Service`.
 
 use std::fmt;
-use std::future::poll_fn;
 use std::pin::pin;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{Request, Response};
+use http_body_util::BodyExt;
 use hyper::body::Body;
 use kube::Client;
 use tower::{BoxError, Service};
@@ -16,6 +16,10 @@ use super::TestCluster;
 
 /// The largest request body, well above the API server's own limit.
 const MAX_BODY_MIB: usize = 64;
+
+#[derive(Debug, thiserror::Error)]
+#[error("the request body exceeds {} MiB", MAX_BODY_MIB)]
+struct BodyTooLarge;
 
 /// A [`Service`] for HTTP requests with any body type, which `Client::new` of another major version of kube accepts.
 ///
@@ -79,11 +83,11 @@ where
     let mut body = pin!(body);
     let mut bytes = Vec::new();
 
-    while let Some(frame) = poll_fn(|context| body.as_mut().poll_frame(context)).await {
+    while let Some(frame) = body.frame().await {
         // A frame of trailers has no data.
         bytes.extend_from_slice(&frame.map_err(Into::into)?.into_data().unwrap_or_default());
         if bytes.len() > MAX_BODY_MIB << 20 {
-            return Err(format!("the request body exceeds {MAX_BODY_MIB} MiB").into());
+            return Err(BodyTooLarge.into());
         }
     }
     Ok(bytes)

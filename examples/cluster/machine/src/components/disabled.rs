@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::core::v1::{Service, ServiceStatus};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::{DynamicObject, ListParams, Patch, PatchParams};
@@ -123,14 +123,24 @@ async fn release_load_balancer(service: &DynamicObject, admin: &Client) -> Resul
     Ok(())
 }
 
+/// Returns a Service's status, which is empty if it has none.
+fn status_of(service: &DynamicObject) -> ServiceStatus {
+    kube_ctrl_json::from_value(&service.data["status"]).unwrap_or_default()
+}
+
+fn first_load_balancer_ip(status: &ServiceStatus) -> Option<IpAddr> {
+    let ingress = status.load_balancer.as_ref()?.ingress.as_ref()?.first()?;
+    ingress.ip.as_ref()?.parse().ok()
+}
+
 /// Whether the Service's first load balancer IP comes from the built-in controller's addresses.
 fn has_managed_ip(service: &DynamicObject, spec: &LoadBalancerSpec) -> bool {
-    let address = service.data["status"]["loadBalancer"]["ingress"][0]["ip"].as_str().unwrap_or_default();
-    address.parse::<IpAddr>().is_ok_and(|ip| spec.cidr.contains(&ip) || spec.is_in_range(ip))
+    first_load_balancer_ip(&status_of(service))
+        .is_some_and(|ip| spec.cidr.contains(&ip) || spec.is_in_range(ip))
 }
 
 /// Whether the Service is served at the nodes' own addresses, by `--load-balancer-on-nodes`.
 fn is_on_nodes(service: &DynamicObject) -> bool {
-    let Some(conditions) = service.data["status"]["conditions"].as_array() else { return false };
-    conditions.iter().any(|condition| condition["type"] == ON_NODES_CONDITION)
+    let conditions = status_of(service).conditions.unwrap_or_default();
+    conditions.iter().any(|condition| condition.type_ == ON_NODES_CONDITION)
 }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use k8s_openapi::api::storage::v1::{CSIDriver, StorageClass};
-use kube::api::{ListParams, Patch, PatchParams};
+use k8s_openapi::api::storage::v1::{CSIDriver, CSIDriverSpec, StorageClass};
+use kube::api::{ListParams, ObjectMeta, Patch, PatchParams};
 use kube::{Client, ResourceExt};
 use kube_cluster_compose::volumes::{self, LocalFolders};
 use kube_cluster_compose::{Failure, objects, rbac};
@@ -70,12 +70,14 @@ pub(super) async fn ensure_storage_classes(admin: &Client) -> Result<(), Failure
         }
     }
 
-    let driver = json!({
-        "apiVersion": "storage.k8s.io/v1",
-        "kind": "CSIDriver",
-        "metadata": {"name": DRIVER},
-        "spec": {"attachRequired": false, "fsGroupPolicy": "File"},
-    });
+    let driver = serde_json::to_value(CSIDriver {
+        metadata: ObjectMeta { name: Some(DRIVER.to_owned()), ..ObjectMeta::default() },
+        spec: CSIDriverSpec {
+            attach_required: Some(false),
+            fs_group_policy: Some("File".to_owned()),
+            ..CSIDriverSpec::default()
+        },
+    })?;
     objects::ensure(&objects::all::<CSIDriver>(admin), driver).await?;
 
     let mut sized = volumes::class(false);

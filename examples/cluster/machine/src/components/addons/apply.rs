@@ -50,6 +50,18 @@ impl fmt::Display for AppliedObject {
     }
 }
 
+/// The reason why an object of a manifest cannot be applied.
+#[derive(Debug, thiserror::Error)]
+enum ApplyError {
+    #[error("{0} is not set")]
+    MissingField(&'static str),
+    #[error("no such kind in {api_version}{}", k3s_advice(.api_version))]
+    UnknownKind { api_version: String },
+    /// The API server has refused the write, with a message for the manifest's author.
+    #[error("{message}")]
+    Rejected { message: String },
+}
+
 /// The outcome of pruning an object.
 #[derive(Debug, PartialEq)]
 pub(super) enum Pruning {
@@ -75,13 +87,14 @@ impl<'a> AddonApplier<'a> {
 
     /// Applies an object, and returns its UID and a reference to it.
     pub(super) async fn apply(&mut self, object: &Value) -> Result<(String, AppliedObject), Failure> {
-        let version = non_empty_str(&object["apiVersion"]).ok_or("apiVersion is not set")?;
-        let kind = non_empty_str(&object["kind"]).ok_or("kind is not set")?;
-        let name = non_empty_str(&object["metadata"]["name"]).ok_or("metadata.name is not set")?;
-        let namespace = non_empty_str(&object["metadata"]["namespace"]).unwrap_or("default");
+        let metadata = &object["metadata"];
+        let version = non_empty_str(&object["apiVersion"]).ok_or(ApplyError::MissingField("apiVersion"))?;
+        let kind = non_empty_str(&object["kind"]).ok_or(ApplyError::MissingField("kind"))?;
+        let name = non_empty_str(&metadata["name"]).ok_or(ApplyError::MissingField("metadata.name"))?;
+        let namespace = non_empty_str(&metadata["namespace"]).unwrap_or("default");
 
         let Some(path) = self.collection(version, kind, namespace).await? else {
-            return Err(unknown_kind_error(version));
+            return Err(ApplyError::UnknownKind { api_version: version.to_owned() }.into());
         };
 
         // The origin must be read first, because the write makes the addon manager a field manager of the object.
@@ -90,7 +103,9 @@ impl<'a> AddonApplier<'a> {
 
         let stored = match self.write(&Request::new(&path), name, object).await {
             Ok(stored) => stored,
-            Err(kube::Error::Api(status)) => return Err(status.message.into()),
+            Err(kube::Error::Api(status)) => {
+                return Err(ApplyError::Rejected { message: status.message }.into());
+            }
             Err(error) => return Err(error.into()),
         };
 
@@ -261,8 +276,10 @@ impl<'a> AddonApplier<'a> {
         match self.current(uid, applied).await {
             Ok(Some(metadata)) => metadata.annotations.unwrap_or_default().contains_key(KEEP_ANNOTATION),
             Ok(None) => true,
-            // The next sync asks again.
-            Err(_) => false,
+            Err(error) => {
+                tracing::debug!(%error, "failed to read addon {applied}, which stays undecided until the next sync");
+                false
+            }
         }
     }
 
@@ -281,9 +298,9 @@ fn is_core_group(api_version: &str) -> bool {
     !api_version.contains('/')
 }
 
-/// Returns the error for a kind that the cluster does not serve, with advice for the API groups that k3s ships.
-fn unknown_kind_error(version: &str) -> Failure {
-    let advice = match version.split('/').next() {
+/// Returns the end of the message for an unknown kind: advice if k3s ships its API group, and otherwise nothing.
+fn k3s_advice(api_version: &str) -> &'static str {
+    match api_version.split('/').next() {
         Some("helm.cattle.io") => {
             ": k3s's Helm controller is not built in, so use helm, or put the output of `helm template` here"
         }
@@ -291,6 +308,5 @@ fn unknown_kind_error(version: &str) -> Failure {
             ": Traefik is not built in, so install it, or use an Ingress"
         }
         _ => "",
-    };
-    format!("no such kind in {version}{advice}").into()
+    }
 }

@@ -50,7 +50,7 @@ struct CaRotationWatcher<'d> {
 impl CaRotationWatcher<'_> {
     /// Performs the next step of a rotation, if any. Returns the reason if that step needs a restart.
     async fn sync(&mut self) -> Result<Option<&'static str>, Failure> {
-        let mut joined = JoinRecord::read(self.dir)?.ok_or("the node has left")?;
+        let mut joined = JoinRecord::read(self.dir)?.ok_or(RotationError::NotJoined)?;
 
         let client = self.client(&joined).await?;
         let published = objects::namespaced::<ConfigMap>(&client, "kube-system").get(CONFIG_MAP).await?;
@@ -62,8 +62,8 @@ impl CaRotationWatcher<'_> {
 
         if TrustedKeys::cas(bundle) != TrustedKeys::cas(&joined.ca) {
             // Reject a bundle that lacks the CA of this node's certificate, which would lock the node out.
-            if signing_ca_index(&client_file, bundle).is_none() {
-                return Err("the published CAs do not vouch for this node".into());
+            if issuer(&client_file, bundle).is_none() {
+                return Err(RotationError::IssuerMissing.into());
             }
 
             bundle.clone_into(&mut joined.ca);
@@ -104,13 +104,33 @@ impl CaRotationWatcher<'_> {
     }
 }
 
-/// Returns whether the certificate in `file` was signed by a CA of the bundle other than the first.
-fn is_from_old_ca(file: &Path, bundle: &str) -> bool {
-    signing_ca_index(file, bundle).is_some_and(|index| index > 0)
+#[derive(Debug, thiserror::Error)]
+enum RotationError {
+    #[error("the node has left")]
+    NotJoined,
+    #[error("the published CAs do not vouch for this node")]
+    IssuerMissing,
 }
 
-/// Returns the index in `bundle` of the CA that signed the certificate in `file`, if that file can be read.
-fn signing_ca_index(file: &Path, bundle: &str) -> Option<usize> {
+/// The CA of a bundle that has signed a certificate.
+#[derive(PartialEq)]
+enum Issuer {
+    /// The first CA, which signs new certificates.
+    Current,
+    /// A later CA, which is only trusted.
+    Old,
+}
+
+fn is_from_old_ca(file: &Path, bundle: &str) -> bool {
+    issuer(file, bundle) == Some(Issuer::Old)
+}
+
+/// Returns the issuer of the certificate in `file`. Returns `None` if it is not in `bundle`, or if the file cannot be
+/// read, as before the kubelet has a serving certificate.
+fn issuer(file: &Path, bundle: &str) -> Option<Issuer> {
     let certificate = kube_shared_base::text::read(file).ok()?;
-    split_certificates(bundle).position(|ca| is_signed_by(&certificate, ca))
+    match split_certificates(bundle).position(|ca| is_signed_by(&certificate, ca))? {
+        0 => Some(Issuer::Current),
+        _ => Some(Issuer::Old),
+    }
 }

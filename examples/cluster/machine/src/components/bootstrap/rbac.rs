@@ -8,6 +8,7 @@ use kube::Client;
 use kube::api::ObjectMeta;
 use kube_cluster_compose::Failure;
 use kube_cluster_compose::objects::{self, apply};
+use kube_ctrl_informer::Field;
 use kube_node::internal::ClusterInfo;
 use serde_json::to_value;
 
@@ -23,7 +24,7 @@ const CERTIFICATES_GROUP: &str = "certificates.k8s.io";
 const RBAC_GROUP: &str = "rbac.authorization.k8s.io";
 /// The group of users that authenticate with a join bootstrap token.
 pub(crate) const BOOTSTRAPPERS: &str = "system:bootstrappers:kubeadm:default-node-token";
-const NODES: &str = "system:nodes";
+pub(crate) const NODES: &str = "system:nodes";
 /// The ServiceAccount that approves kubelet serving certificates.
 pub(crate) const APPROVER: &str = "kubelet-serving-approver";
 
@@ -238,11 +239,11 @@ fn object_rule(verb: &str, api_group: &str, resource: &str, name: &str) -> Polic
 }
 
 /// Returns the rule that allows reading one ConfigMap.
-fn config_map_rule(name: &str) -> PolicyRule {
+pub(crate) fn config_map_rule(name: &str) -> PolicyRule {
     object_rule("get", CORE_GROUP, "configmaps", name)
 }
 
-fn group(name: &str) -> Subject {
+pub(crate) fn group(name: &str) -> Subject {
     subject("Group", name)
 }
 
@@ -255,11 +256,11 @@ fn subject(kind: &str, name: &str) -> Subject {
     }
 }
 
-fn role_ref(kind: &str, name: &str) -> RoleRef {
-    RoleRef { api_group: Some(RBAC_GROUP.to_owned()), kind: kind.to_owned(), name: name.to_owned() }
+pub(crate) fn role_ref(kind: &str, name: &str) -> RoleRef {
+    RoleRef { api_group: Field::of(RBAC_GROUP.to_owned()), kind: kind.to_owned(), name: name.to_owned() }
 }
 
-fn metadata(name: &str) -> ObjectMeta {
+pub(crate) fn metadata(name: &str) -> ObjectMeta {
     ObjectMeta { name: Some(name.to_owned()), ..ObjectMeta::default() }
 }
 

@@ -35,6 +35,9 @@ use crate::state::pki;
 use controllers::InProcessControllers;
 use missing_ingress_class::MissingIngressClassController;
 
+/// The ServiceAccount name with which a controller uses the controller manager's own client.
+const MANAGERS_OWN_ACCOUNT: &str = "";
+
 /// A handle to this machine's API server (in-process or static pod) and the cluster CA.
 pub(crate) struct ControlPlaneHandle {
     pub(crate) assembly: ComponentAssembler,
@@ -245,7 +248,7 @@ pub(crate) fn with_cluster_controllers(
         });
     }
 
-    manager = with_built_in(manager, "", MissingIngressClassController::new);
+    manager = with_built_in(manager, MANAGERS_OWN_ACCOUNT, MissingIngressClassController::new);
 
     let approver = api_server_names::approver(spec.reserved_names.clone());
     manager = with_built_in(manager, bootstrap::rbac::APPROVER, approver);

@@ -14,8 +14,9 @@ use kube_cluster_compose::{ComponentAssembler, Failure};
 use kube_cluster_programs::kubeconfig;
 use kube_ctrl_informer::next_poll;
 use kube_store::{EtcdConfig, EtcdStore};
-use tokio::time::{sleep, sleep_until, timeout};
+use tokio::time::{sleep, sleep_until};
 
+use crate::components::health::observe::within;
 use crate::components::restart::RestartRequest;
 use crate::components::store::local_store::StoreSocket;
 use crate::components::{settings, static_pods};
@@ -60,9 +61,15 @@ pub(crate) async fn follow(spec: &VersionSpec, assembly: &ComponentAssembler) ->
     loop {
         sleep_until(next_poll(POLL_INTERVAL)).await;
 
-        // After an error or a timeout, the next poll asks again.
         let check = newer_stored_version(spec.data_dir.clone(), assembly.admin_without_retries());
-        let Ok(Ok(Some(stored))) = timeout(TIMEOUT, in_task(check)).await else { continue };
+        let stored = match within(TIMEOUT, in_task(check)).await {
+            Ok(Some(stored)) => stored,
+            Ok(None) => continue,
+            Err(error) => {
+                tracing::debug!(%error, "failed to read the cluster's version, retrying");
+                continue;
+            }
+        };
 
         sleep(settings::restart_delay(&spec.data_dir, &spec.node_name)).await;
         if !spec.static_pods {

@@ -1,6 +1,6 @@
 //! The server's side of the [standby](super::standby): takes over from the previous one, and feeds the next.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
 use super::sockets::{DnsSockets, check_peer, control_address};
-use super::standby;
+use super::standby::{self, Dismissal, Stage};
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const RESTART_DELAY: Duration = Duration::from_secs(5);
@@ -58,7 +58,7 @@ impl Handover {
 
         if let Some(mut predecessor) = self.predecessor {
             // The write fails only if the standby has already ended.
-            let _ = predecessor.write_all(&[standby::RETIRE]);
+            let _ = Dismissal::Retire.send(&mut predecessor);
         }
 
         while let Err(error) = feed(&self.sockets, &mut snapshots, &data_dir).await {
@@ -99,7 +99,7 @@ fn connect() -> io::Result<(DnsSockets, UnixStream)> {
 
 /// Tells a standby to exit, and waits until it has closed its sockets. Blocks the thread.
 fn terminate(mut standby: UnixStream) -> io::Result<()> {
-    standby.write_all(&[standby::EXIT])?;
+    Dismissal::Exit.send(&mut standby)?;
     standby.read_to_end(&mut Vec::new())?;
     Ok(())
 }
@@ -136,7 +136,7 @@ async fn spawn_standby(sockets: &DnsSockets, data_dir: &Path) -> io::Result<toki
 
     // The standby runs in `/`, so it needs an absolute path.
     let data_dir = std::path::absolute(data_dir)?;
-    let mut command = standby::command(standby::DETACH, data_dir.as_os_str());
+    let mut command = standby::command(Stage::Detach, data_dir.as_os_str());
     spawn_blocking(move || command.stdin(OwnedFd::from(theirs)).status()).await??;
 
     ours.set_nonblocking(true)?;

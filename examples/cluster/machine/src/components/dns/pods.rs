@@ -16,6 +16,7 @@ use kube::{Client, ResourceExt};
 use kube_cluster_compose::{ComponentAssembler, Failure, objects};
 use kube_cluster_programs::binaries::kube_dns::READY_PORT;
 use kube_cluster_programs::demo_image;
+use kube_ctrl_informer::Field;
 
 use crate::components::health::build;
 use crate::resolve::cluster_dns;
@@ -85,7 +86,7 @@ fn daemon_set(cluster_domain: &str, service_ip: IpAddr) -> DaemonSet {
 
     DaemonSet {
         metadata: ObjectMeta { name: Some(NAME.to_owned()), labels: Some(labels), ..ObjectMeta::default() },
-        spec: DaemonSetSpec { selector, template, ..DaemonSetSpec::default() },
+        spec: Field::of(DaemonSetSpec { selector, template, ..DaemonSetSpec::default() }),
         status: None,
     }
 }

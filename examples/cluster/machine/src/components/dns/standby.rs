@@ -5,7 +5,7 @@
 //! fetched the sockets and is ready. The sockets are never closed in between, so no query is refused.
 
 use std::ffi::OsStr;
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
@@ -23,17 +23,46 @@ use super::sockets::{DnsSockets, check_peer};
 use crate::host::directory::readable_entries;
 use crate::host::dns_standby::PROGRAM;
 
-/// The first process only starts the second and exits, so that `cluster` has no child to reap after an `exec`.
-pub(super) const DETACH: &str = "detach";
-const SERVE: &str = "serve";
-/// The message by which a ready server ends the standby, which first completes the queries that it has forwarded.
-pub(super) const RETIRE: u8 = b'r';
-/// The message that ends the standby at once.
-pub(super) const EXIT: u8 = b'x';
 const DRAIN_PERIOD: Duration = Duration::from_secs(1);
 /// How long the standby of a node without pods waits for a restart. Other nodes' pods may be using it.
 const RESTART_PERIOD: Duration = Duration::from_secs(60);
 const STATE_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The two processes by which a standby starts.
+#[derive(Clone, Copy)]
+pub(super) enum Stage {
+    /// The first process only starts the second and exits, so that `cluster` has no child to reap after an `exec`.
+    Detach,
+    Serve,
+}
+
+impl Stage {
+    fn argument(self) -> &'static str {
+        match self {
+            Self::Detach => "detach",
+            Self::Serve => "serve",
+        }
+    }
+}
+
+/// The one-byte message by which a server ends the standby.
+#[repr(u8)]
+pub(super) enum Dismissal {
+    /// The server is ready, and the standby first completes the queries that it has forwarded.
+    Retire = b'r',
+    /// The standby exits at once.
+    Exit = b'x',
+}
+
+impl Dismissal {
+    fn from_byte(byte: u8) -> Self {
+        if byte == Self::Retire as u8 { Self::Retire } else { Self::Exit }
+    }
+
+    pub(super) fn send(self, standby: &mut UnixStream) -> io::Result<()> {
+        standby.write_all(&[self as u8])
+    }
+}
 
 /// Runs the standby, if this process was started as one.
 pub(crate) fn maybe_run() -> Option<ExitCode> {
@@ -45,18 +74,18 @@ pub(crate) fn maybe_run() -> Option<ExitCode> {
 
     let stage = arguments.next()?;
     let data_dir = arguments.next()?;
-    let result = if stage == DETACH { detach(&data_dir) } else { run(data_dir.as_ref()) };
+    let result = if stage == Stage::Detach.argument() { detach(&data_dir) } else { run(data_dir.as_ref()) };
 
     // The error is not printed, because the standby's output goes to `/dev/null`.
     Some(if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Returns the command that runs this executable as the given stage of the standby.
-pub(super) fn command(stage: &str, data_dir: &OsStr) -> Command {
+pub(super) fn command(stage: Stage, data_dir: &OsStr) -> Command {
     let mut command = Command::new("/proc/self/exe");
     close_inherited_files(&mut command)
         .arg0(PROGRAM)
-        .arg(stage)
+        .arg(stage.argument())
         .arg(data_dir)
         .current_dir("/")
         .stdout(Stdio::null())
@@ -66,7 +95,7 @@ pub(super) fn command(stage: &str, data_dir: &OsStr) -> Command {
 
 fn detach(data_dir: &OsStr) -> Result<(), Failure> {
     rustix::process::setsid()?;
-    command(SERVE, data_dir).spawn()?;
+    command(Stage::Serve, data_dir).spawn()?;
     Ok(())
 }
 
@@ -108,8 +137,9 @@ async fn serve(
         dismissed = hand_over(sockets) => dismissed?,
     };
 
-    if message == RETIRE {
-        sleep(DRAIN_PERIOD).await;
+    match message {
+        Dismissal::Retire => sleep(DRAIN_PERIOD).await,
+        Dismissal::Exit => {}
     }
     Ok(Some(connection.into_std()?))
 }
@@ -156,7 +186,7 @@ fn read_snapshot(feed: &mut impl Read) -> io::Result<Vec<u8>> {
 }
 
 /// Sends the sockets to each process that connects, until one replies. Returns the reply and the connection.
-async fn hand_over(sockets: &DnsSockets) -> io::Result<(u8, tokio::net::UnixStream)> {
+async fn hand_over(sockets: &DnsSockets) -> io::Result<(Dismissal, tokio::net::UnixStream)> {
     let listener = UnixListener::from_std(sockets.control.try_clone()?)?;
 
     loop {
@@ -171,7 +201,7 @@ async fn hand_over(sockets: &DnsSockets) -> io::Result<(u8, tokio::net::UnixStre
         // A process that ends without a reply has failed to start.
         let mut stream = tokio::net::UnixStream::from_std(stream)?;
         if let Ok(message) = stream.read_u8().await {
-            return Ok((message, stream));
+            return Ok((Dismissal::from_byte(message), stream));
         }
     }
 }

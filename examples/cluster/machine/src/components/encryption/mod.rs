@@ -128,14 +128,9 @@ impl KeyringFollower {
             return Ok(true);
         };
 
-        let keyring = match published.open(&self.pki) {
-            Ok(keyring) if keyring.generation >= local.generation => keyring,
-            Err(error) if published.generation() > local.generation => return Err(error),
-            // The published keyring is outdated after a restore, or unreadable after a rotation of the CA.
-            _ => {
-                PublishedKeyring::put(&self.admin, Some(published), &local, &self.pki).await?;
-                return Ok(true);
-            }
+        let Some(keyring) = self.adoptable(published, &local)? else {
+            PublishedKeyring::put(&self.admin, Some(published), &local, &self.pki).await?;
+            return Ok(true);
         };
 
         keyring.write(&self.pki)?;
@@ -153,6 +148,22 @@ impl KeyringFollower {
         self.erase_history_if_due(&keyring).await?;
         PublishedKeyring::confirm(&self.admin, &self.node, keyring.generation).await?;
         Ok(true)
+    }
+
+    /// Decrypts the published keyring. Returns `None` if the local one is to replace it.
+    fn adoptable(&self, published: &PublishedKeyring, local: &Keyring) -> Result<Option<Keyring>, Failure> {
+        match published.open(&self.pki) {
+            // The published keyring is outdated after a restore.
+            Ok(keyring) if keyring.generation < local.generation => Ok(None),
+            Ok(keyring) => Ok(Some(keyring)),
+            // A newer keyring may have keys that this node lacks, so it must not be overwritten.
+            Err(error) if published.generation() > local.generation => Err(error),
+            // The published keyring is unreadable after a rotation of the CA.
+            Err(error) => {
+                tracing::debug!(%error, "failed to open the published encryption keys, replacing them");
+                Ok(None)
+            }
+        }
     }
 
     /// Erases the old revisions from the embedded store, once all Secrets are rewritten with the active key.

@@ -23,6 +23,19 @@ const SHARED_SECRET_FILE: &str = "front-proxy/ca.key";
 /// The prefix of the ConfigMap's keys under which the nodes confirm a generation.
 const NODE_KEY_PREFIX: &str = "node.";
 
+/// A failure to encrypt or decrypt the keyring. ring's errors carry no information, so there is no source.
+#[derive(Debug, thiserror::Error)]
+enum CipherError {
+    #[error("pki/{} holds no key", SHARED_SECRET_FILE)]
+    NoKey,
+    #[error("failed to derive a key")]
+    Derive,
+    #[error("failed to encrypt the keys")]
+    Encrypt,
+    #[error("pki/{} does not decrypt the ConfigMap kube-system/{}", SHARED_SECRET_FILE, NAME)]
+    Decrypt,
+}
+
 /// The ConfigMap's contents: the encrypted keyring (`sealed`), its `generation`, and the generation that each
 /// node's API server has loaded.
 #[derive(PartialEq)]
@@ -82,7 +95,7 @@ impl PublishedKeyring {
                 return Ok(serde_json::from_slice(&plaintext)?);
             }
         }
-        Err(format!("pki/{SHARED_SECRET_FILE} does not decrypt the ConfigMap kube-system/{NAME}").into())
+        Err(CipherError::Decrypt.into())
     }
 
     /// Returns the generation of the published keyring, which can be read without decrypting it.
@@ -119,10 +132,10 @@ fn seal(keyring: &Keyring, pki: &Path) -> Result<Vec<u8>, Failure> {
     let mut buffer = serde_json::to_vec(keyring)?;
 
     let ciphers = ciphers(pki)?;
-    let cipher = ciphers.first().ok_or_else(|| format!("pki/{SHARED_SECRET_FILE} holds no key"))?;
+    let cipher = ciphers.first().ok_or(CipherError::NoKey)?;
     cipher
         .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut buffer)
-        .map_err(|_| "failed to encrypt the keys")?;
+        .map_err(|_| CipherError::Encrypt)?;
 
     Ok([nonce.as_slice(), buffer.as_slice()].concat())
 }
@@ -148,6 +161,6 @@ fn ciphers(pki: &Path) -> Result<Vec<LessSafeKey>, Failure> {
 
 fn derive_cipher(secret: &str) -> Result<LessSafeKey, Failure> {
     let extracted = Salt::new(HKDF_SHA256, NAME.as_bytes()).extract(secret.as_bytes());
-    let key = extracted.expand(&[], &AES_256_GCM).map_err(|_| "failed to derive a key")?;
+    let key = extracted.expand(&[], &AES_256_GCM).map_err(|_| CipherError::Derive)?;
     Ok(LessSafeKey::new(key.into()))
 }

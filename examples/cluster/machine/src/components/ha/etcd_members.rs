@@ -49,6 +49,22 @@ pub(super) enum PeerUrlUpdate {
     RunsAt(IpAddr),
 }
 
+#[derive(Debug, thiserror::Error)]
+enum MembershipError {
+    #[error(
+        "etcd already has a member {name} at {address}: run `etcdctl member remove {id:x}` if that machine is gone"
+    )]
+    AddressTaken { name: String, address: IpAddr, id: u64 },
+    #[error("the etcd member at {peer_url} has not started")]
+    NotStarted { peer_url: String },
+    #[error("no other etcd member has an IP address")]
+    NoCandidates,
+    #[error("etcd at {url}: {cause}")]
+    Request { url: String, cause: Failure },
+    #[error("etcd at {url}: request timed out")]
+    TimedOut { url: String },
+}
+
 impl EtcdMembershipClient {
     /// Creates a client from the etcd CA in the data directory, without writing any file.
     pub(crate) fn new(dir: &Path, membership: &ControlPlaneMembership) -> Result<Self, Failure> {
@@ -74,16 +90,12 @@ impl EtcdMembershipClient {
                 retry(|| self.call(sponsor, "add", learner.clone())).await?;
                 Ok(())
             }
-            // An earlier attempt has added the member, which has never started.
-            Some(own) if own.name.is_empty() => Ok(()),
+            // An earlier attempt has added the member.
+            Some(own) if !own.has_started() => Ok(()),
             Some(EtcdMember { name, id, .. }) => {
                 let address = self.membership.address;
                 let id = id.parse::<u64>()?;
-                let message = format!(
-                    "etcd already has a member {name} at {address}: run `etcdctl member remove {id:x}` if that \
-                     machine is gone"
-                );
-                Err(message.into())
+                Err(MembershipError::AddressTaken { name, address, id }.into())
             }
         }
     }
@@ -91,12 +103,11 @@ impl EtcdMembershipClient {
     /// Waits until this machine's learner has caught up, then promotes it to a voter.
     pub(crate) async fn promote(&self) -> Result<(), Failure> {
         let endpoint = self.membership.sponsor.unwrap_or(self.membership.address);
-        let own_url = self.membership.peer_url();
 
         retry(|| async {
             let own = self.find_own_member(endpoint).await?;
-            let Some(own) = own.filter(|own| !own.name.is_empty()) else {
-                return Err(format!("the etcd member at {own_url} has not started").into());
+            let Some(own) = own.filter(EtcdMember::has_started) else {
+                return Err(MembershipError::NotStarted { peer_url: self.membership.peer_url() }.into());
             };
 
             // etcd refuses the promotion until the learner has caught up.
@@ -161,7 +172,7 @@ impl EtcdMembershipClient {
     pub(crate) async fn quorum_view(&self, candidates: &[IpAddr]) -> Result<QuorumMemberList, Failure> {
         // `select_ok` panics without any future.
         if candidates.is_empty() {
-            return Err("no other etcd member has an IP address".into());
+            return Err(MembershipError::NoCandidates.into());
         }
 
         let queries: Vec<_> =
@@ -238,8 +249,8 @@ impl EtcdMembershipClient {
 
         match tokio::time::timeout(TIMEOUT, server.call(&method, &request)).await {
             Ok(Ok(response)) => Ok(response),
-            Ok(Err(error)) => Err(format!("etcd at {url}: {error}").into()),
-            Err(_) => Err(format!("etcd at {url}: request timed out").into()),
+            Ok(Err(cause)) => Err(MembershipError::Request { url: url.clone(), cause }.into()),
+            Err(_) => Err(MembershipError::TimedOut { url: url.clone() }.into()),
         }
     }
 }

@@ -36,6 +36,11 @@ impl From<MemberInfo> for EtcdMember {
 }
 
 impl EtcdMember {
+    /// Whether the member has ever run. etcd learns a member's name only at its first start.
+    pub(super) fn has_started(&self) -> bool {
+        !self.name.is_empty()
+    }
+
     /// Returns the IP address in the member's peer URL, if it has one.
     pub(crate) fn address(&self) -> Option<IpAddr> {
         let authority = self.peer_urls.first()?.strip_prefix("https://")?;

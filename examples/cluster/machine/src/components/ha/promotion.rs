@@ -6,13 +6,13 @@
 //! process that is still starting.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use k8s_openapi::api::coordination::v1::Lease;
-use kube::Client;
-use kube_cluster_compose::{Failure, objects};
+use kube::{Api, Client};
+use kube_cluster_compose::Failure;
 use kube_cluster_programs::{containerd, json_file, kubeconfig};
 use kube_ctrl_informer::next_poll;
 
@@ -24,6 +24,19 @@ use crate::state::membership::ControlPlaneMembership;
 
 const REQUEST_FILE: &str = "control-plane.wish";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, thiserror::Error)]
+enum PromotionError {
+    #[error("no `cluster` runs with {}", .dir.display())]
+    NoResponse { dir: PathBuf },
+    /// The running process has written this reason into the request file.
+    #[error("{reason}")]
+    Refused { reason: String },
+    #[error("the control plane of {node} has not restarted: {cause}")]
+    NotRestarted { node: String, cause: Failure },
+    #[error("no machine renews the Lease kube-system/{}", LEASE)]
+    NoLeader,
+}
 
 /// Returns the HA membership record of the machine with this data directory, once it runs as a
 /// member. If there is no record yet, asks the running process to convert its control plane to HA.
@@ -37,7 +50,7 @@ pub(crate) async fn request_promotion(dir: &Path, admin: &Client) -> Result<Cont
 
     wait_for_leader(admin)
         .await
-        .map_err(|error| format!("the control plane of {} has not restarted: {error}", membership.node))?;
+        .map_err(|cause| PromotionError::NotRestarted { node: membership.node.clone(), cause })?;
 
     // The start has completed the record.
     Ok(ControlPlaneMembership::read(dir)?.unwrap_or(membership))
@@ -46,16 +59,16 @@ pub(crate) async fn request_promotion(dir: &Path, admin: &Client) -> Result<Cont
 /// Waits until the [`LEASE`] is renewed, which only a member with a working control plane does, in every release.
 /// Its mere existence proves nothing, since it may come from a backup.
 pub(super) async fn wait_for_leader(admin: &Client) -> Result<(), Failure> {
-    let leases = objects::namespaced::<Lease>(admin, "kube-system");
+    let leases = Api::<Lease>::namespaced(admin.clone(), "kube-system");
     let first_renew_time = OnceLock::new();
 
     retry(|| async {
         let lease = leases.get_opt(LEASE).await?;
-        let renew_time = lease.map(|lease| lease.data["spec"]["renewTime"].clone());
+        let renew_time = lease.map(|lease| lease.spec.unwrap_or_default().renew_time);
 
         let first = first_renew_time.get_or_init(|| renew_time.clone());
         if renew_time.is_none() || renew_time == *first {
-            return Err(format!("no machine renews the Lease kube-system/{LEASE}").into());
+            return Err(PromotionError::NoLeader.into());
         }
         Ok(())
     })
@@ -67,20 +80,33 @@ async fn send_request(dir: &Path) -> Result<ControlPlaneMembership, Failure> {
     let request = dir.join(REQUEST_FILE);
     kubeconfig::replace(&request, "")?;
 
-    // The outer error means that there is no response yet. The inner one is a refusal, which is not retried.
-    let response = retry(|| async {
-        // The process removes the file when it accepts.
-        let refusal = fs::read_to_string(&request).unwrap_or_default();
-        match ControlPlaneMembership::read(dir)? {
-            Some(membership) => Ok(Ok(membership)),
-            None if !refusal.is_empty() => Ok(Err(Failure::from(refusal))),
-            None => Err(format!("no `cluster` runs with {}", dir.display()).into()),
-        }
-    })
-    .await;
-
+    let response = retry(|| async { read_response(dir, &request) }).await;
     json_file::remove(&request)?;
-    response?
+
+    match response? {
+        Response::Accepted(membership) => Ok(*membership),
+        Response::Refused { reason } => Err(PromotionError::Refused { reason }.into()),
+    }
+}
+
+/// The running process's response to a request.
+enum Response {
+    Accepted(Box<ControlPlaneMembership>),
+    Refused { reason: String },
+}
+
+/// Reads the response to the file `request`. Fails while there is none.
+fn read_response(dir: &Path, request: &Path) -> Result<Response, Failure> {
+    // The process removes the file when it accepts.
+    let reason = fs::read_to_string(request).unwrap_or_default();
+    if let Some(membership) = ControlPlaneMembership::read(dir)? {
+        return Ok(Response::Accepted(Box::new(membership)));
+    }
+
+    if reason.is_empty() {
+        return Err(PromotionError::NoResponse { dir: dir.to_owned() }.into());
+    }
+    Ok(Response::Refused { reason })
 }
 
 /// Waits for a request to convert the control plane to HA, then saves this machine's HA membership record,

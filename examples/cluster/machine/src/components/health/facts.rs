@@ -131,7 +131,7 @@ pub(crate) struct ApiFacts {
     /// The API server's readiness checks that fail.
     pub(crate) failed_checks: Vec<String>,
     /// The container statuses of this machine's static control plane pods.
-    pub(crate) components: Vec<Value>,
+    pub(crate) components: Vec<ComponentStatus>,
     /// A description of each leader Lease that is not renewed.
     pub(crate) missing_leaders: Vec<String>,
     /// The namespaces that may not grow, since their objects have taken their share of the memory.
@@ -143,6 +143,90 @@ pub(crate) struct ApiFacts {
     pub(crate) versions: BTreeMap<String, String>,
     /// The build of each control plane node.
     pub(crate) builds: BTreeMap<String, String>,
+}
+
+/// The part of a Node's `status` that a machine reads.
+#[derive(Debug, Default, Deserialize)]
+pub(crate) struct NodeStatus {
+    conditions: Option<Vec<NodeCondition>>,
+    addresses: Option<Vec<NodeAddress>>,
+}
+
+impl NodeStatus {
+    /// Reads the `status` of a Node, which is `null` until its kubelet has reported one.
+    pub(crate) fn read(status: &Value) -> Self {
+        Self::deserialize(status).unwrap_or_default()
+    }
+
+    pub(crate) fn condition(&self, condition_type: &str) -> Option<&NodeCondition> {
+        self.conditions.as_ref()?.iter().find(|condition| condition.condition_type == condition_type)
+    }
+
+    /// Whether the node controller has given up on the Node's kubelet.
+    pub(crate) fn is_unreachable(&self) -> bool {
+        self.condition("Ready").is_some_and(|ready| ready.status == "Unknown")
+    }
+
+    /// Returns the addresses that are IPs rather than host names.
+    pub(crate) fn ips(&self) -> impl Iterator<Item = IpAddr> {
+        self.addresses.iter().flatten().filter_map(|entry| entry.address.parse().ok())
+    }
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct NodeCondition {
+    #[serde(rename = "type")]
+    condition_type: String,
+    status: String,
+    pub(crate) reason: Option<String>,
+    pub(crate) message: Option<String>,
+}
+
+impl NodeCondition {
+    pub(crate) fn is_true(&self) -> bool {
+        self.status == "True"
+    }
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct NodeAddress {
+    address: String,
+}
+
+/// The part of a control plane container's status that the checks read.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ComponentStatus {
+    pub(crate) name: String,
+    #[serde(default)]
+    pub(crate) ready: bool,
+    #[serde(default)]
+    pub(crate) restart_count: u64,
+    #[serde(default)]
+    pub(crate) state: ComponentState,
+    #[serde(default)]
+    pub(crate) last_state: ComponentState,
+}
+
+#[derive(Debug, Default, Deserialize)]
+pub(crate) struct ComponentState {
+    pub(crate) waiting: Option<ComponentWait>,
+    pub(crate) terminated: Option<ComponentExit>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct ComponentWait {
+    pub(crate) reason: Option<String>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct ComponentExit {
+    pub(crate) exit_code: i64,
+    pub(crate) started_at: Option<Timestamp>,
+    pub(crate) finished_at: Option<Timestamp>,
 }
 
 /// The reason why the API gives no facts. Each variant holds the text that its condition shows as the cause.

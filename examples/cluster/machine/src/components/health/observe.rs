@@ -17,12 +17,13 @@ use kube_cluster_compose::{CONTROL_PLANE_LABEL, Failure, objects};
 use kube_cluster_programs::etcdctl::number;
 use kube_cluster_programs::reach;
 use rustix::fs::{StatVfsMountFlags, statvfs};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::facts::{
-    ApiFacts, ApiFailure, BackupFacts, DiskFacts, FileFacts, MachineFacts, MemberFacts, MemberState,
-    StoreFacts,
+    ApiFacts, ApiFailure, BackupFacts, ComponentStatus, DiskFacts, FileFacts, MachineFacts, MemberFacts,
+    MemberState, StoreFacts,
 };
 use super::{MachineHealth, checks, leaders};
 use crate::components::admin_client::admin_client_at;
@@ -98,8 +99,14 @@ pub(crate) async fn within<T>(
 ) -> Result<T, Failure> {
     match tokio::time::timeout(limit, request).await {
         Ok(result) => result,
-        Err(_) => Err(format!("no answer within {} s", limit.as_secs()).into()),
+        Err(_) => Err(NoAnswer { limit }.into()),
     }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("no answer within {} s", .limit.as_secs())]
+struct NoAnswer {
+    limit: Duration,
 }
 
 /// Returns the body of a response, whatever its status.
@@ -309,11 +316,14 @@ async fn members_without_node(client: &Client, members: &[MemberFacts]) -> Resul
 }
 
 /// Returns the status of the only container of each control plane pod on `node`.
-async fn components(client: &Client, node: &str) -> Result<Vec<Value>, Failure> {
+async fn components(client: &Client, node: &str) -> Result<Vec<ComponentStatus>, Failure> {
     let selector =
         ListParams::default().labels("tier=control-plane").fields(&format!("spec.nodeName={node}"));
     let pods = objects::namespaced::<Pod>(client, "kube-system").list(&selector).await?;
-    Ok(pods.iter().map(|pod| pod.data["status"]["containerStatuses"][0].clone()).collect())
+
+    // A new pod has no container status yet.
+    let statuses = pods.iter().map(|pod| &pod.data["status"]["containerStatuses"][0]);
+    Ok(statuses.filter_map(|status| ComponentStatus::deserialize(status).ok()).collect())
 }
 
 /// Returns the build that each control plane node has published, by node.

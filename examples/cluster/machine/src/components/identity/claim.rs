@@ -7,20 +7,21 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{DynamicObject, Patch, PatchParams};
-use kube::{Client, ResourceExt};
+use kube::{Api, Client, ResourceExt};
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::data_dir::DataDirRecord;
 use kube_ctrl_informer::next_poll;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::give_way;
 use crate::components::ha::internal_ip;
+use crate::components::health::facts::NodeStatus;
 use crate::components::health::observe::within;
 use crate::host::local_node::LocalNode;
 use crate::state::history::DataDirState;
@@ -212,7 +213,7 @@ impl NodeClaim {
         while renewals < RENEWALS && renewed.elapsed() < renewal_timeout(&lease) {
             sleep(LEASE_INTERVAL).await;
             let Some(current) = self.lease().await? else { return Ok(false) };
-            if current["renewTime"] != lease["renewTime"] {
+            if current.renew_time != lease.renew_time {
                 renewals += 1;
                 renewed = Instant::now();
             }
@@ -221,11 +222,10 @@ impl NodeClaim {
         Ok(renewals >= RENEWALS)
     }
 
-    /// Returns the Lease's `spec`.
-    async fn lease(&self) -> Result<Option<Value>, Failure> {
-        let leases = objects::namespaced::<Lease>(&self.client, "kube-node-lease");
+    async fn lease(&self) -> Result<Option<LeaseSpec>, Failure> {
+        let leases = Api::<Lease>::namespaced(self.client.clone(), "kube-node-lease");
         let lease = with_timeout(leases.get_opt(&self.node)).await?;
-        Ok(lease.map(|mut lease| lease.data["spec"].take()))
+        Ok(lease.map(|lease| lease.spec.unwrap_or_default()))
     }
 }
 
@@ -239,13 +239,13 @@ fn is_conflict(error: &Failure) -> bool {
 
 /// Whether the node controller has given up on the Node's kubelet.
 fn is_unreachable(node: &DynamicObject) -> bool {
-    let conditions = node.data["status"]["conditions"].as_array().map_or_default(Vec::as_slice);
-    conditions.iter().any(|condition| condition["type"] == "Ready" && condition["status"] == "Unknown")
+    NodeStatus::read(&node.data["status"]).is_unreachable()
 }
 
 /// Returns the time without a renewal after which a Lease's kubelet counts as gone: two and a half intervals.
-fn renewal_timeout(lease: &Value) -> Duration {
-    let seconds = lease["leaseDurationSeconds"].as_u64().unwrap_or(DEFAULT_LEASE_SECONDS);
+fn renewal_timeout(lease: &LeaseSpec) -> Duration {
+    let stated = lease.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
+    let seconds = stated.unwrap_or(DEFAULT_LEASE_SECONDS);
     let duration = Duration::from_secs(seconds.clamp(MIN_LEASE_SECONDS, MAX_LEASE_SECONDS));
 
     // A kubelet renews its Lease four times per duration.

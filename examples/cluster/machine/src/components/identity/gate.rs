@@ -19,8 +19,6 @@ use crate::components::health::observe::within;
 
 /// The timeout of a check. It bounds the wait of all other requests for a server that does not respond.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
-/// Checks are numbered from 1, so this number is before all of them.
-const NO_CHECK: u64 = 0;
 
 /// Wraps clients so that their requests pass only while a [`ClusterCheck`] does. Clones share their checks.
 #[derive(Clone)]
@@ -43,10 +41,27 @@ struct GateState {
 struct CheckHistory {
     /// The number of the latest check that has begun.
     begun: u64,
-    /// The number of the latest check that has ended, or [`NO_CHECK`] if it or a later request has failed.
-    passed: u64,
+    /// The number of the latest check that has ended, unless it or a later request has failed.
+    passed: Option<u64>,
     /// The mismatch that was logged last, so that it is not logged for each request.
     logged: Option<ClusterMismatch>,
+}
+
+/// The check that must have passed before a request or a response goes on.
+#[derive(Clone, Copy)]
+enum RequiredCheck {
+    Any,
+    /// A check that began after the one with this number.
+    After(u64),
+}
+
+impl CheckHistory {
+    fn has_passed(&self, required: RequiredCheck) -> bool {
+        match required {
+            RequiredCheck::Any => self.passed.is_some(),
+            RequiredCheck::After(number) => self.passed.is_some_and(|passed| passed > number),
+        }
+    }
 }
 
 impl RequestGate {
@@ -69,7 +84,7 @@ impl RequestGate {
     }
 
     async fn send(mut self, client: Client, request: Request<Body>) -> Result<Response<Body>, Failure> {
-        self.shared.pass_check_after(NO_CHECK).await?;
+        self.shared.pass_check(RequiredCheck::Any).await?;
         if let Some(is_open) = &mut self.is_open {
             is_open.wait_for(|is_open| *is_open).await.map_err(|_| "the machine is stopping")?;
         }
@@ -79,42 +94,42 @@ impl RequestGate {
             Ok(response) => response,
             Err(error) => {
                 // The next connection may reach another server.
-                self.shared.history.lock().passed = NO_CHECK;
+                self.shared.history.lock().passed = None;
                 return Err(error.into());
             }
         };
 
         if is_list || response.status() == StatusCode::NOT_FOUND {
             let begun = self.shared.history.lock().begun;
-            self.shared.pass_check_after(begun).await?;
+            self.shared.pass_check(RequiredCheck::After(begun)).await?;
         }
         Ok(response)
     }
 }
 
 impl GateState {
-    /// Succeeds once a check with a higher number than `number` has passed. Runs one if necessary.
-    async fn pass_check_after(&self, number: u64) -> Result<(), Failure> {
-        if self.history.lock().passed > number {
+    /// Succeeds once the required check has passed. Runs one if necessary.
+    async fn pass_check(&self, required: RequiredCheck) -> Result<(), Failure> {
+        if self.history.lock().has_passed(required) {
             return Ok(());
         }
 
         // The check of another request may pass while this one waits for the lock.
         let _running = self.running.lock().await;
-        let Some(own_number) = self.begin_unless_passed(number) else { return Ok(()) };
+        let Some(own_number) = self.begin_unless_passed(required) else { return Ok(()) };
 
         let outcome = within(CHECK_TIMEOUT, self.check.run(&self.client)).await;
         match &outcome {
-            Ok(()) => self.history.lock().passed = own_number,
+            Ok(()) => self.history.lock().passed = Some(own_number),
             Err(error) => self.record_failure(error),
         }
         outcome
     }
 
-    /// Returns the number for a new check, unless one after `number` has already passed.
-    fn begin_unless_passed(&self, number: u64) -> Option<u64> {
+    /// Returns the number for a new check, unless the required one has already passed.
+    fn begin_unless_passed(&self, required: RequiredCheck) -> Option<u64> {
         let mut history = self.history.lock();
-        if history.passed > number {
+        if history.has_passed(required) {
             return None;
         }
 
@@ -124,7 +139,7 @@ impl GateState {
 
     fn record_failure(&self, error: &Failure) {
         let mut history = self.history.lock();
-        history.passed = NO_CHECK;
+        history.passed = None;
 
         if let Some(mismatch) = ClusterMismatch::in_error(&**error)
             && history.logged.as_ref() != Some(mismatch)

@@ -88,12 +88,21 @@ fn judge(recorded: Option<&ClusterBinding>, stored: StoredCluster, is_custom: bo
     match (recorded, stored) {
         // A program's own store may be in memory, and counts as that until a start has found a cluster in it.
         (None | Some(ClusterBinding::Any), StoredCluster::Empty) if is_custom => Admission::Ephemeral,
+        // The machine is not bound to a cluster yet.
         (Some(ClusterBinding::Any), _) => Admission::Lasting,
-        (_, StoredCluster::Empty) => Admission::Emptied,
-        (Some(ClusterBinding::Id(own)), StoredCluster::Id(other)) if *own != other => {
-            Admission::Foreign(ClusterMismatch::Foreign { own: own.clone(), other })
+        // Without a record, an earlier release has had objects in the store.
+        (None | Some(ClusterBinding::Id(_)), StoredCluster::Empty) => Admission::Emptied,
+        (Some(ClusterBinding::Id(own)), StoredCluster::Id(other)) => {
+            if *own == other {
+                Admission::Lasting
+            } else {
+                Admission::Foreign(ClusterMismatch::Foreign { own: own.clone(), other })
+            }
         }
-        _ => Admission::Lasting,
+        // One of the two IDs is unknown, so the check is left to the kubelet's request gate.
+        (None, StoredCluster::Id(_)) | (None | Some(ClusterBinding::Id(_)), StoredCluster::Unreadable) => {
+            Admission::Lasting
+        }
     }
 }
 

@@ -14,7 +14,6 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
-use kube_cluster_compose::Failure;
 use kube_cluster_compose::wrap::WrapperAdapter;
 use kube_node::seam::Runtime;
 
@@ -32,13 +31,13 @@ pub(super) fn wrap_runtime(inner: Arc<dyn Runtime>, node: &LocalNode, pods: &[Po
 }
 
 /// Returns the static pods of this process. `command` is its command line, if it runs the control plane.
-pub(super) fn component_pods(spec: &NodeSpec, command: Option<&[String]>) -> Result<Vec<Pod>, Failure> {
+pub(super) fn component_pods(spec: &NodeSpec, command: Option<&[String]>) -> Vec<Pod> {
     let since = format!("{} on {}", Timestamp::now(), spec.local().name);
-    let mut all = pods::scrape_targets(spec, &since)?;
+    let mut all = pods::scrape_targets(spec, &since);
     if let Some(command) = command {
-        all.extend(pods::control_plane_pods(spec, command, &since)?);
+        all.extend(pods::control_plane_pods(spec, command, &since));
     }
-    Ok(all)
+    all
 }
 
 /// Removes the pod logs of earlier processes, whose pods had other UIDs. A kubelet with the fake runtime does

@@ -1,10 +1,10 @@
 //! Builds the Pod objects of the in-process components. Does no I/O.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use k8s_openapi::api::core::v1::Pod;
-use kube_cluster_compose::Failure;
-use serde_json::{Value, json};
+use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
+use kube::api::ObjectMeta;
 
 use super::images::NAME;
 use crate::resolve::cluster_dns;
@@ -15,11 +15,7 @@ const COMPONENTS: [&str; 4] = ["kube-apiserver", "kube-controller-manager", "kub
 
 /// Returns the static pods that represent the in-process components of a process that `command` started at
 /// the time `since`. A different start time yields different pods.
-pub(super) fn control_plane_pods(
-    spec: &NodeSpec,
-    command: &[String],
-    since: &str,
-) -> Result<Vec<Pod>, Failure> {
+pub(super) fn control_plane_pods(spec: &NodeSpec, command: &[String], since: &str) -> Vec<Pod> {
     let mut pods = Vec::new();
     for name in COMPONENTS {
         // An external etcd gets no pod.
@@ -27,15 +23,15 @@ pub(super) fn control_plane_pods(
             continue;
         }
 
-        let labels = json!({"component": name, "tier": "control-plane"});
-        pods.push(pod(name, &labels, command, since)?);
+        let labels = [("component", name), ("tier", "control-plane")];
+        pods.push(pod(name, &labels, command, since));
     }
-    Ok(pods)
+    pods
 }
 
 /// Returns pods for the node's components whose metrics other hosts can reach. Monitoring charts select them by
 /// upstream's labels.
-pub(super) fn scrape_targets(spec: &NodeSpec, since: &str) -> Result<Vec<Pod>, Failure> {
+pub(super) fn scrape_targets(spec: &NodeSpec, since: &str) -> Vec<Pod> {
     let mut names = Vec::new();
     if spec.proxy.is_enabled && is_exposed(spec.proxy.metrics_address) {
         names.push("kube-proxy");
@@ -47,30 +43,38 @@ pub(super) fn scrape_targets(spec: &NodeSpec, since: &str) -> Result<Vec<Pod>, F
     }
 
     let command = ["cluster".to_owned()];
-    names.into_iter().map(|name| pod(name, &json!({"k8s-app": name}), &command, since)).collect()
+    names.into_iter().map(|name| pod(name, &[("k8s-app", name)], &command, since)).collect()
 }
 
 fn is_exposed(address: SocketAddr) -> bool {
     !address.ip().is_loopback() && address.port() != 0
 }
 
-fn pod(name: &str, labels: &Value, command: &[String], since: &str) -> Result<Pod, Failure> {
-    let pod = json!({
-        "metadata": {
-            "name": name,
-            "namespace": "kube-system",
-            "labels": labels,
-            "annotations": {"cluster.local/process-started": since},
-        },
-        "spec": {
-            "hostNetwork": true,
-            "hostPID": true,
-            "hostIPC": true,
-            "priorityClassName": "system-node-critical",
-            "containers": [{"name": name, "image": NAME, "imagePullPolicy": "Never", "command": command}],
-        },
-    });
-    Ok(kube_ctrl_json::from_value(&pod)?)
+fn pod(name: &str, labels: &[(&str, &str)], command: &[String], since: &str) -> Pod {
+    let metadata = ObjectMeta {
+        name: Some(name.to_owned()),
+        namespace: Some("kube-system".to_owned()),
+        labels: Some(labels.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect()),
+        annotations: Some(BTreeMap::from([("cluster.local/process-started".to_owned(), since.to_owned())])),
+        ..ObjectMeta::default()
+    };
+    let container = Container {
+        name: name.to_owned(),
+        image: Some(NAME.to_owned()),
+        image_pull_policy: Some("Never".to_owned()),
+        command: Some(command.to_vec()),
+        ..Container::default()
+    };
+    let spec = PodSpec {
+        host_network: Some(true),
+        host_pid: Some(true),
+        host_ipc: Some(true),
+        priority_class_name: Some("system-node-critical".to_owned()),
+        containers: vec![container],
+        ..PodSpec::default()
+    };
+
+    Pod { metadata, spec: Some(spec), status: None }
 }
 
 #[cfg(test)]
@@ -85,7 +89,7 @@ mod tests {
             let machine =
                 MachineConfig::example(|machine| machine.control_plane.store = store.parse().unwrap());
             let spec = NodeSpec::new(&machine, &LocalNode::detect(&machine));
-            let pods = control_plane_pods(&spec, &["cluster".to_owned()], "now").expect("pods");
+            let pods = control_plane_pods(&spec, &["cluster".to_owned()], "now");
             pods.into_iter().filter_map(|pod| pod.metadata.name).collect()
         };
         assert_eq!(names("embedded"), COMPONENTS);

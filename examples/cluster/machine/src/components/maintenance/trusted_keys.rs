@@ -10,8 +10,9 @@ use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
 use kube::api::{Patch, PatchParams};
 use kube::{Client, ResourceExt};
 use kube_cluster_compose::{Failure, objects};
-use serde_json::json;
+use serde_json::{json, to_value};
 
+use crate::components::bootstrap::rbac;
 use crate::resolve::specs::CertificatesSpec;
 use crate::state::keys::TrustedKeys;
 use crate::state::pki;
@@ -57,18 +58,14 @@ async fn try_publish(spec: &CertificatesSpec) -> Result<(), Failure> {
 
 /// Lets all nodes read the ConfigMap, through a Role and a RoleBinding of the same name.
 async fn allow_nodes_to_read(admin: &Client) -> Result<(), Failure> {
-    let role = json!({
-        "metadata": {"name": CONFIG_MAP},
-        "rules": [
-            {"verbs": ["get"], "apiGroups": [""], "resources": ["configmaps"], "resourceNames": [CONFIG_MAP]},
-        ],
-    });
+    let rules = Some(vec![rbac::config_map_rule(CONFIG_MAP)]);
+    let role = to_value(Role { metadata: rbac::metadata(CONFIG_MAP), rules })?;
     objects::put(&objects::namespaced::<Role>(admin, "kube-system"), role).await?;
 
-    let binding = json!({
-        "metadata": {"name": CONFIG_MAP},
-        "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": CONFIG_MAP},
-        "subjects": [{"apiGroup": "rbac.authorization.k8s.io", "kind": "Group", "name": "system:nodes"}],
-    });
+    let binding = to_value(RoleBinding {
+        metadata: rbac::metadata(CONFIG_MAP),
+        role_ref: rbac::role_ref("Role", CONFIG_MAP),
+        subjects: Some(vec![rbac::group(rbac::NODES)]),
+    })?;
     objects::put(&objects::namespaced::<RoleBinding>(admin, "kube-system"), binding).await
 }

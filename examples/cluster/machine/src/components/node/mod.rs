@@ -87,7 +87,7 @@ pub(crate) async fn start(
         ControlPlaneHosting::InProcess { command, .. } => Some(command.clone()),
         _ => None,
     };
-    let component_pods = in_process::component_pods(spec, in_process_command.as_deref())?;
+    let component_pods = in_process::component_pods(spec, in_process_command.as_deref());
     if !component_pods.is_empty() {
         runtime = in_process::wrap_runtime(runtime, spec.local(), &component_pods);
     }
@@ -210,10 +210,10 @@ fn kubelet_config(spec: &KubeletSpec, role: &ControlPlaneHosting<'_>) -> Result<
             config.labels.extend(volumes::worker_labels());
             config.cluster_dns = cluster_dns.to_vec();
         }
-        _ if spec.has_tunnel => {
-            return Err(ErrorKind::InvalidConfig.because(crate::config::nat::WORKERS_ONLY));
-        }
-        _ => {
+        ControlPlaneHosting::InProcess { .. } | ControlPlaneHosting::StaticPods(..) => {
+            if spec.has_tunnel {
+                return Err(ErrorKind::InvalidConfig.because(crate::config::nat::WORKERS_ONLY));
+            }
             config.labels.extend([volume_label()]);
             config.cluster_dns = cluster_dns::address(&spec.node).into_iter().collect();
         }

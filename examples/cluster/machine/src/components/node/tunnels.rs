@@ -138,7 +138,7 @@ impl Tunnels {
     }
 
     async fn serve(&self, url: &str) -> Result<(), Failure> {
-        let tunnel = timeout(CONNECT_TIMEOUT, self.open(url)).await.map_err(|_| "timed out")??;
+        let tunnel = timeout(CONNECT_TIMEOUT, self.open(url)).await.map_err(|_| OpenError::TimedOut)??;
         self.failures.lock().remove(url);
 
         let port = self.kubelet_port;
@@ -154,11 +154,22 @@ impl Tunnels {
         match response.status() {
             StatusCode::SWITCHING_PROTOCOLS => Ok(hyper::upgrade::on(response).await?),
             status @ (StatusCode::FORBIDDEN | StatusCode::NOT_FOUND) => {
-                Err(format!("{status}, as from a release without tunnels").into())
+                Err(OpenError::Unsupported(status).into())
             }
-            status => Err(status.to_string().into()),
+            status => Err(OpenError::Refused(status).into()),
         }
     }
+}
+
+/// The reason why an API server has not opened a tunnel.
+#[derive(Debug, thiserror::Error)]
+enum OpenError {
+    #[error("timed out")]
+    TimedOut,
+    #[error("{0}, as from a release without tunnels")]
+    Unsupported(StatusCode),
+    #[error("{0}")]
+    Refused(StatusCode),
 }
 
 async fn connect_kubelet(port: u16) -> std::io::Result<TcpStream> {

@@ -52,7 +52,8 @@ pub(crate) struct RolloutAgent<'s> {
     clock: Option<TrialClock>,
     /// The reason of the current fault, which is logged only once.
     logged_fault: Option<String>,
-    interval: Duration,
+    /// Whether the last read of the cluster's record found a running rollout.
+    is_rollout_running: bool,
 }
 
 impl<'s> RolloutAgent<'s> {
@@ -84,7 +85,7 @@ impl<'s> RolloutAgent<'s> {
             report,
             clock: None,
             logged_fault: None,
-            interval: IDLE_INTERVAL,
+            is_rollout_running: false,
         }
     }
 
@@ -118,14 +119,15 @@ impl<'s> RolloutAgent<'s> {
             if has_succeeded && self.is_settled(&local) {
                 self.wait_for_change(&local).await;
             } else {
-                sleep_until(next_poll(self.interval)).await;
+                let interval = if self.is_rollout_running { ACTIVE_INTERVAL } else { IDLE_INTERVAL };
+                sleep_until(next_poll(interval)).await;
             }
         }
     }
 
     /// Whether only a change can give this control plane node work. A worker may not watch, so it keeps polling.
     fn is_settled(&self, local: &LocalRollout) -> bool {
-        let has_work = self.interval != IDLE_INTERVAL || local.trial.is_some() || !local.rejected.is_empty();
+        let has_work = self.is_rollout_running || local.trial.is_some() || !local.rejected.is_empty();
         self.coordinator.is_some() && self.follower.is_current() && !has_work
     }
 
@@ -148,7 +150,7 @@ impl<'s> RolloutAgent<'s> {
 
         // A complete rollout has committed its settings, so in this order they are never older than it.
         let stored = self.api.read().await?;
-        self.interval = if stored.running().is_some() { ACTIVE_INTERVAL } else { IDLE_INTERVAL };
+        self.is_rollout_running = stored.running().is_some();
         LocalRollout::update(self.dir, |local| verdict::follow_end(local, stored.rollout.as_ref()))?;
 
         // The machine takes its turn even if it fails to coordinate, so those errors are returned last.

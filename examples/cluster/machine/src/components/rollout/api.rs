@@ -9,6 +9,7 @@ use kube::{Api, Client, ResourceExt};
 use kube_cluster_compose::{CONTROL_PLANE_LABEL, Failure, objects};
 use serde_json::json;
 
+use crate::components::health::facts::NodeStatus;
 use crate::components::health::observe::within;
 use crate::components::health::{MachineHealth, Reason, checks};
 use crate::state::rollout::{CONFIG_MAP, NodeFacts, NodeReport, Rollout};
@@ -126,11 +127,8 @@ pub(super) fn bounded<T, E: Into<Failure>>(
 
 fn facts(node: &DynamicObject) -> NodeFacts {
     let status = &node.data["status"];
-    let addresses = status["addresses"].as_array().into_iter().flatten();
+    let reported = NodeStatus::read(status);
     let conditions = checks::node(status);
-    let ready = status["conditions"]
-        .as_array()
-        .and_then(|conditions| conditions.iter().find(|condition| condition["type"] == "Ready"));
 
     let health = MachineHealth::of_node(&node.metadata);
     let report = current_report(node, health.as_ref());
@@ -138,13 +136,13 @@ fn facts(node: &DynamicObject) -> NodeFacts {
 
     NodeFacts {
         name: node.name_any(),
-        addresses: addresses.filter_map(|entry| entry["address"].as_str()?.parse().ok()).collect(),
+        addresses: reported.ips().collect(),
         capacity: serde_json::from_value(status["capacity"].clone()).unwrap_or_default(),
         overrides: report.as_ref().map_or_default(|report| report.overrides.clone()),
         is_machine: health.is_some() || report.is_some(),
         is_control_plane: node.labels().contains_key(CONTROL_PLANE_LABEL),
         is_ready: !conditions.iter().any(|condition| condition.is(Reason::NodeNotReady)),
-        is_silent: ready.is_some_and(|ready| ready["status"] == "Unknown"),
+        is_silent: reported.is_unreachable(),
         faults: conditions.iter().chain(announced).map(|condition| condition.reason.clone()).collect(),
         report,
     }

@@ -7,15 +7,21 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::reach;
 
 use crate::components::restart::RestartRequest;
-use crate::state::rollout::{LocalRollout, describe};
+use crate::state::rollout::{LocalRollout, Trial, describe};
 
+/// The number of starts that a trial may take to become healthy.
 const MAX_STARTS: u32 = 3;
+/// How long a start with a trial may take before it counts as hung.
 const START_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// Counts a start, and fails a trial during which the process keeps dying.
+/// Counts a start, and fails the trial of a stored rollout during which the process keeps dying.
 pub(crate) fn count_start(dir: &Path) {
     let counted = LocalRollout::update(dir, |local| {
-        let Some(trial) = local.trial.as_mut().filter(|trial| trial.id.is_some()) else { return };
+        let Some(trial) = &mut local.trial else { return };
+        if !has_stored_rollout(trial) {
+            return;
+        }
+
         trial.starts = trial.starts.saturating_add(1);
         if trial.starts > MAX_STARTS {
             local.fail("the machine keeps restarting");
@@ -31,17 +37,17 @@ pub(crate) fn count_start(dir: &Path) {
 pub(crate) async fn when_start_hangs(dir: &Path) -> Failure {
     loop {
         tokio::time::sleep(START_TIMEOUT).await;
-        let has_peers = LocalRollout::read(dir).nodes.iter().filter(|node| node.is_machine).count() > 1;
-        if (has_peers || is_in_rollout(dir))
-            && let Some(restart) = revert(dir, "the machine did not finish starting")
-        {
+
+        // The origin stores its rollout only once its API server is up, so with peers a start that hangs before
+        // that is reverted too. The only machine of a cluster commits its settings without a rollout.
+        let needs_rollout = has_peers(dir) || is_in_rollout(dir);
+        if needs_rollout && let Some(restart) = revert(dir, "the machine did not finish starting") {
             return restart;
         }
     }
 }
 
-/// Turns a failure during a rollout into a [`RestartRequest`]. Before the rollout is stored, the operator has just
-/// started this machine, and gets the error.
+/// Turns a failure during a rollout into a [`RestartRequest`]. Any other failure goes to the operator.
 pub(crate) fn after_failure(dir: &Path, error: Failure) -> Failure {
     if error.is::<RestartRequest>() || !is_in_rollout(dir) {
         return error;
@@ -64,5 +70,16 @@ pub(super) fn revert(dir: &Path, cause: &str) -> Option<Failure> {
 }
 
 fn is_in_rollout(dir: &Path) -> bool {
-    LocalRollout::read(dir).active_trial().is_some_and(|trial| trial.id.is_some())
+    LocalRollout::read(dir).active_trial().is_some_and(has_stored_rollout)
+}
+
+/// Whether the trial's rollout is stored in the cluster. Before that, the operator has just started this machine with
+/// the change, and gets the error of a failed start instead of a revert.
+fn has_stored_rollout(trial: &Trial) -> bool {
+    trial.id.is_some()
+}
+
+/// Whether the cluster had more than one machine when this one last saw its Nodes.
+fn has_peers(dir: &Path) -> bool {
+    LocalRollout::read(dir).nodes.iter().filter(|node| node.is_machine).count() > 1
 }

@@ -41,7 +41,14 @@ pub(super) async fn report(runtime: &dyn Runtime) -> Infallible {
 
 async fn failed_containers(runtime: &dyn Runtime) -> Vec<ContainerStatus> {
     let exited = ContainerFilter { state: Some(ContainerState::Exited), ..Default::default() };
-    let mut all = runtime.containers(&exited).await.unwrap_or_default();
+    let mut all = match runtime.containers(&exited).await {
+        Ok(all) => all,
+        Err(error) => {
+            tracing::debug!(%error, "failed to list the exited containers, retrying");
+            return Vec::new();
+        }
+    };
+
     all.retain(|container| container.exit_code != 0 && Role::from_name(&container.name).is_some());
     all
 }

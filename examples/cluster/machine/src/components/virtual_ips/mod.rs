@@ -38,36 +38,51 @@ const MAX_WATCH_PAUSE: Duration = Duration::from_millis(250);
 
 type AnnounceableIps = watch::Sender<BTreeSet<IpAddr>>;
 
+#[derive(Debug, thiserror::Error)]
+enum ConfigError {
+    #[error("--load-balancer-on-nodes needs load-balancer and kube-proxy: remove them from --disable")]
+    ComponentDisabled,
+    #[error("--load-balancer-on-nodes needs root, and no other cluster on this host")]
+    NeedsNftables,
+    #[error("--virtual-ip and --load-balancer-range need root")]
+    NeedsRoot,
+    #[error("{0} is this machine's own address, and cannot be a virtual one")]
+    OwnAddress(IpAddr),
+    #[error("--virtual-ip {0} is within --load-balancer-range")]
+    InLoadBalancerRange(IpAddr),
+    #[error("--virtual-ip {0} is not of the cluster's primary IP family")]
+    WrongFamily(IpAddr),
+}
+
 /// Rejects a virtual IP or load balancer range that cannot work on this machine.
 pub(crate) fn check(spec: &VirtualIpSpec) -> Result<(), Failure> {
     let balancers = spec.load_balancers;
     if balancers.on_nodes && !(balancers.is_enabled && spec.has_proxy) {
-        let cause = "--load-balancer-on-nodes needs load-balancer and kube-proxy: remove them from --disable";
-        return Err(cause.into());
+        return Err(ConfigError::ComponentDisabled.into());
     }
     if balancers.on_nodes && !spec.node.owns_nftables() {
-        return Err("--load-balancer-on-nodes needs root, and no other cluster on this host".into());
+        return Err(ConfigError::NeedsNftables.into());
     }
 
     if spec.api_server_ip.is_none() && balancers.range.is_none() {
         return Ok(());
     }
     if !host::is_root() {
-        return Err("--virtual-ip and --load-balancer-range need root".into());
+        return Err(ConfigError::NeedsRoot.into());
     }
 
     for own in spec.node.ips() {
         if spec.api_server_ip == Some(own) || balancers.is_in_range(own) {
-            return Err(format!("{own} is this machine's own address, and cannot be a virtual one").into());
+            return Err(ConfigError::OwnAddress(own).into());
         }
     }
 
     let Some(ip) = spec.api_server_ip else { return Ok(()) };
     if balancers.is_in_range(ip) {
-        return Err(format!("--virtual-ip {ip} is within --load-balancer-range").into());
+        return Err(ConfigError::InLoadBalancerRange(ip).into());
     }
     if ip.is_ipv4() != spec.node.ranges.services.addr().is_ipv4() {
-        return Err(format!("--virtual-ip {ip} is not of the cluster's primary IP family").into());
+        return Err(ConfigError::WrongFamily(ip).into());
     }
     Ok(())
 }

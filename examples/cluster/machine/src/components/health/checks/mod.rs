@@ -12,7 +12,8 @@ use kube_node::internal::network::mesh::DEGRADED_CONDITION;
 use serde_json::Value;
 
 use super::facts::{
-    ApiFacts, ApiFailure, BackupFacts, DiskFacts, MachineFacts, MemberState, NamespaceUsage, StoreFacts,
+    ApiFacts, ApiFailure, BackupFacts, ComponentStatus, DiskFacts, MachineFacts, MemberState, NamespaceUsage,
+    NodeCondition, NodeStatus, StoreFacts,
 };
 use super::{Condition, Reason};
 use crate::components::store::quota;
@@ -35,6 +36,7 @@ const CRASH_RESTARTS: u64 = 2;
 const CRASH_RESTARTS_IF_READY: u64 = 5;
 /// The number of namespaces that a full store names at most.
 const MAX_NAMED_NAMESPACES: usize = 3;
+const NO_DETAILS: &str = "no details";
 
 /// The Node conditions with which the kubelet evicts pods, and the reason for each.
 const PRESSURE_CONDITIONS: [(&str, Reason); 3] = [
@@ -279,7 +281,7 @@ fn api(facts: &ApiFacts, now: Timestamp) -> Vec<Condition> {
 }
 
 /// Checks the container statuses of the static pods. A container that crashes is not also reported as not ready.
-fn components(containers: &[Value], now: Timestamp) -> Vec<Condition> {
+fn components(containers: &[ComponentStatus], now: Timestamp) -> Vec<Condition> {
     let mut crashing = Vec::new();
     let mut unready = Vec::new();
     for container in containers {
@@ -297,38 +299,37 @@ fn components(containers: &[Value], now: Timestamp) -> Vec<Condition> {
 }
 
 /// Describes a container that is not ready.
-fn not_ready(container: &Value) -> Option<String> {
-    if container["ready"] == true {
+fn not_ready(container: &ComponentStatus) -> Option<String> {
+    if container.ready {
         return None;
     }
 
-    let name = container["name"].as_str()?;
-    match container["state"]["waiting"]["reason"].as_str() {
+    let name = &container.name;
+    match container.state.waiting.as_ref().and_then(|waiting| waiting.reason.as_ref()) {
         Some(reason) => Some(format!("{name} is not ready: {reason}")),
         None => Some(format!("{name} is not ready")),
     }
 }
 
 /// Describes a container that keeps exiting with an error.
-fn crash(container: &Value, now: Timestamp) -> Option<String> {
-    let current_exit = &container["state"]["terminated"];
-    let exit = if current_exit.is_object() { current_exit } else { &container["lastState"]["terminated"] };
+fn crash(container: &ComponentStatus, now: Timestamp) -> Option<String> {
+    let exit = container.state.terminated.as_ref().or(container.last_state.terminated.as_ref())?;
 
-    let name = container["name"].as_str()?;
-    let restarts = container["restartCount"].as_u64()?;
-    let code = exit["exitCode"].as_i64()?;
+    let name = &container.name;
+    let restarts = container.restart_count;
+    let code = exit.exit_code;
     if code == 0 {
         return None;
     }
 
-    let finished = container_time(&exit["finishedAt"]);
-    if let Some(started) = container_time(&exit["startedAt"])
+    let finished = known_time(exit.finished_at);
+    if let Some(started) = known_time(exit.started_at)
         && finished.unwrap_or(now).duration_since(started) >= LONG_RUN
     {
         return None;
     }
 
-    let is_crashing = if container["ready"] == true {
+    let is_crashing = if container.ready {
         let has_exited_recently = finished.is_some_and(|time| now.duration_since(time) < STABLE_RUN);
         has_exited_recently && restarts >= CRASH_RESTARTS_IF_READY
     } else {
@@ -341,11 +342,9 @@ fn crash(container: &Value, now: Timestamp) -> Option<String> {
     Some(format!("{name} keeps crashing: {restarts} restarts, last exit code {code}"))
 }
 
-/// Parses a time in a container's status. Ignores the Unix epoch, which is the start time of a container that could
-/// not be started.
-fn container_time(value: &Value) -> Option<Timestamp> {
-    let time: Timestamp = value.as_str()?.parse().ok()?;
-    if time.as_second() > 0 { Some(time) } else { None }
+/// Ignores the Unix epoch, which is the start time of a container that could not be started.
+fn known_time(time: Option<Timestamp>) -> Option<Timestamp> {
+    time.filter(|time| time.as_second() > 0)
 }
 
 /// Lists each node's value, if they are not all equal.
@@ -361,49 +360,48 @@ fn differences(by_node: &BTreeMap<String, String>) -> Option<String> {
 
 /// Returns the conditions that follow from a Node's `status`.
 pub(crate) fn node(status: &Value) -> Vec<Condition> {
+    let status = NodeStatus::read(status);
     let mut conditions = Vec::new();
 
-    let ready = node_condition(status, "Ready");
-    if ready["status"] != "True" {
-        conditions.push(Reason::NodeNotReady.because(format!("the node is NotReady: {}", message(ready))));
+    let ready = status.condition("Ready");
+    if !ready.is_some_and(NodeCondition::is_true) {
+        let details = ready.map_or(NO_DETAILS, message);
+        conditions.push(Reason::NodeNotReady.because(format!("the node is NotReady: {details}")));
     }
 
     // The kubelet names the volumes that fill the disk in this condition, even while its status is `False`.
-    let disk = node_condition(status, "DiskPressure");
-    if disk["reason"] == VOLUMES_FILL_DISK {
-        let effect = if disk["status"] == "True" { "; the node takes no new pods" } else { "" };
+    if let Some(disk) = status.condition("DiskPressure")
+        && blames_volumes(disk)
+    {
+        let effect = if disk.is_true() { "; the node takes no new pods" } else { "" };
         conditions.push(Reason::VolumesFillDisk.because(format!("{}{effect}", message(disk))));
     }
 
     for (condition_type, reason) in PRESSURE_CONDITIONS {
-        let pressure = node_condition(status, condition_type);
-        if is_other_fault(pressure) {
+        if let Some(pressure) = other_fault(&status, condition_type) {
             let cause = format!("the node has {condition_type} and evicts pods: {}", message(pressure));
             conditions.push(reason.because(cause));
         }
     }
 
-    let network = node_condition(status, DEGRADED_CONDITION);
-    if is_other_fault(network) {
+    if let Some(network) = other_fault(&status, DEGRADED_CONDITION) {
         conditions.push(Reason::PodNetworkDegraded.because(message(network)));
     }
 
     conditions
 }
 
-/// Returns the Node's condition of this type, or `null` if it has none.
-fn node_condition<'s>(status: &'s Value, condition_type: &str) -> &'s Value {
-    let conditions = status["conditions"].as_array().map_or_default(Vec::as_slice);
-    conditions.iter().find(|condition| condition["type"] == condition_type).unwrap_or(&Value::Null)
+/// Returns the Node condition of this type if it holds, and is not already reported as `VolumesFillDisk`.
+fn other_fault<'s>(status: &'s NodeStatus, condition_type: &str) -> Option<&'s NodeCondition> {
+    status.condition(condition_type).filter(|condition| condition.is_true() && !blames_volumes(condition))
 }
 
-/// Whether a Node condition holds, and is not already reported as `VolumesFillDisk`.
-fn is_other_fault(condition: &Value) -> bool {
-    condition["status"] == "True" && condition["reason"] != VOLUMES_FILL_DISK
+fn blames_volumes(condition: &NodeCondition) -> bool {
+    condition.reason.as_deref() == Some(VOLUMES_FILL_DISK)
 }
 
-fn message(condition: &Value) -> &str {
-    condition["message"].as_str().unwrap_or("no details")
+fn message(condition: &NodeCondition) -> &str {
+    condition.message.as_deref().unwrap_or(NO_DETAILS)
 }
 
 /// Formats a size in MiB or GiB, with one decimal.

@@ -133,15 +133,19 @@ fn component_crashes_until_it_runs_stably() {
     ] {
         let exit = json!({"exitCode": code, "finishedAt": hours_ago(exited_hours_ago).to_string()});
         let container = json!({"name": "etcd", "ready": is_ready, "restartCount": restarts, "lastState": {"terminated": exit}});
-        assert_eq!(crash(&container, hours_ago(0)).is_some(), is_crashing, "{container}");
+        assert_eq!(crash(&component(&container), hours_ago(0)).is_some(), is_crashing, "{container}");
     }
+}
+
+fn component(status: &Value) -> ComponentStatus {
+    serde_json::from_value(status.clone()).unwrap()
 }
 
 #[test]
 fn component_that_never_starts_is_not_ready() {
     let waiting =
         json!({"name": "kube-scheduler", "ready": false, "state": {"waiting": {"reason": "ErrImagePull"}}});
-    let components = vec![waiting, json!({"name": "etcd", "ready": true})];
+    let components = vec![component(&waiting), component(&json!({"name": "etcd", "ready": true}))];
     let found = api(&ApiFacts { components, ..ready_node() }, hours_ago(0));
     assert_eq!(found[0].cause, "kube-scheduler is not ready: ErrImagePull");
     check(found, &[Reason::ComponentNotReady]);
@@ -154,7 +158,7 @@ fn exit_after_long_run_is_no_crash_loop() {
         let exit = json!({"exitCode": 255, "startedAt": started.to_string(), "finishedAt": NOW});
         let container =
             json!({"name": "etcd", "ready": false, "restartCount": 9, "lastState": {"terminated": exit}});
-        assert_eq!(crash(&container, hours_ago(0)).is_some(), is_crashing, "{container}");
+        assert_eq!(crash(&component(&container), hours_ago(0)).is_some(), is_crashing, "{container}");
     }
 }
 
