@@ -60,14 +60,8 @@ pub(super) fn tick(arguments: &[String]) -> i32 {
 
 /// Lists the given directories, or the current one. Options are ignored.
 pub(super) fn ls(arguments: &[String]) -> i32 {
-    let mut paths: Vec<&str> = arguments.iter().skip(1).map(String::as_str).collect();
-    if paths.is_empty() {
-        paths.push(".");
-    }
-    paths.retain(|path| !path.starts_with('-'));
-
     let mut code = 0;
-    for path in paths {
+    for path in paths_to_list(arguments) {
         match std::fs::read_dir(path) {
             Ok(entries) => {
                 let mut names: Vec<_> =
@@ -85,6 +79,12 @@ pub(super) fn ls(arguments: &[String]) -> i32 {
         }
     }
     code
+}
+
+fn paths_to_list(arguments: &[String]) -> Vec<&str> {
+    let operands = arguments.iter().skip(1).filter(|argument| !argument.starts_with('-'));
+    let paths: Vec<&str> = operands.map(String::as_str).collect();
+    if paths.is_empty() { vec!["."] } else { paths }
 }
 
 /// Fetches an `http` URL and prints the response body, as in `get http://web/`.
@@ -133,4 +133,15 @@ async fn fetch(url: &str) -> Result<String, Box<dyn std::error::Error>> {
 
 fn now() -> String {
     jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ls_with_only_options_lists_the_current_directory() {
+        assert_eq!(paths_to_list(&["ls".into(), "-l".into()]), ["."]);
+        assert_eq!(paths_to_list(&["ls".into(), "-l".into(), "/etc".into()]), ["/etc"]);
+    }
 }
