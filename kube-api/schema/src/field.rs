@@ -178,7 +178,10 @@ fn format_go_struct(fields: &[&str], value: &Value) -> String {
 
 /// Returns the Go name of a JSON field. A leading initialism is all capitals, as in `APIGroup` and `SELinuxOptions`.
 fn go_field_name(field: &str) -> String {
-    let capitals = if field.starts_with("api") || field.starts_with("seL") { 3 } else { 1 };
+    const CAPITALIZED_PREFIXES: [&str; 2] = ["api", "seL"];
+
+    let prefix = CAPITALIZED_PREFIXES.into_iter().find(|prefix| field.starts_with(*prefix));
+    let capitals = prefix.map_or(1, str::len);
     let (first, rest) = field.split_at(capitals.min(field.len()));
     first.to_uppercase() + rest
 }
@@ -215,41 +218,62 @@ impl std::error::Error for FieldError {}
 pub fn with_error_budget(step: impl FnOnce() -> Vec<FieldError>) -> Vec<FieldError> {
     let (mut errors, within_budget) = budget::errors::run_limited(step);
     if !within_budget {
-        // Drop the placeholders that `charge_error` returned.
-        errors.retain(|error| !error.path.is_empty());
+        errors.retain(|error| !error.is_placeholder());
     }
 
+    let reported = reportable_count(&errors);
+    if !within_budget || errors.len() > reported {
+        errors.truncate(reported);
+        errors.push(FieldError::truncation_notice());
+    }
+    errors
+}
+
+/// Returns the number of leading errors that fit in a response.
+fn reportable_count(errors: &[FieldError]) -> usize {
     // The first error is always reported, whatever its size.
-    let mut reported = 1;
+    let mut count = 1;
     let mut bytes = 0;
     for error in errors.iter().take(MAX_REPORTED_ERRORS).skip(1) {
         bytes += cost(error).text;
         if bytes > MAX_REPORTED_BYTES {
             break;
         }
-        reported += 1;
+        count += 1;
     }
-
-    if !within_budget || errors.len() > reported {
-        errors.truncate(reported);
-        let detail = "too many errors, the rest is not shown".to_owned();
-        errors.push(FieldError {
-            kind: FieldErrorKind::TooMany,
-            path: "<nil>".to_owned(),
-            value: None,
-            detail,
-        });
-    }
-    errors
+    count
 }
 
-/// Charges a validation error to the memory budget and returns the error, or an empty placeholder once the
-/// budget is exhausted.
+/// Charges a validation error to the memory budget and returns the error, or a placeholder once the budget is
+/// exhausted. [`with_error_budget`] removes the placeholders.
 pub fn charge_error(error: FieldError) -> FieldError {
     if budget::errors::spend(|| cost(&error)) {
         return error;
     }
-    FieldError { kind: error.kind, path: String::new(), value: None, detail: String::new() }
+    FieldError::placeholder(error.kind)
+}
+
+impl FieldError {
+    /// Creates the stand-in for an error that exceeds the budget. It owns no heap memory, and lets the
+    /// constructors stay infallible, so that validators need not know about the budget.
+    fn placeholder(kind: FieldErrorKind) -> Self {
+        Self { kind, path: String::new(), value: None, detail: String::new() }
+    }
+
+    /// Whether this error names no field, like those from [`Self::placeholder`].
+    fn is_placeholder(&self) -> bool {
+        self.path.is_empty()
+    }
+
+    /// Creates the error that ends an incomplete list. `<nil>` is how upstream prints a missing field path.
+    fn truncation_notice() -> Self {
+        Self {
+            kind: FieldErrorKind::TooMany,
+            path: "<nil>".to_owned(),
+            value: None,
+            detail: "too many errors, the rest is not shown".to_owned(),
+        }
+    }
 }
 
 /// Returns the estimated memory usage of an error, in bytes.

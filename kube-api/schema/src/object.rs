@@ -20,17 +20,27 @@ use crate::{managed_fields, nesting};
 const LEADING_FIELDS: [&str; 3] = ["kind", "apiVersion", "metadata"];
 /// Metadata fields that are never stored.
 const UNSTORED_FIELDS: [&str; 2] = ["resourceVersion", "selfLink"];
+/// The bytes to reserve for JSON whose length is not known in advance.
+const INITIAL_CAPACITY: usize = 4096;
 
 /// Encodes an object for the store, omitting its `resourceVersion`.
 pub fn encode(object: &Value) -> Result<Bytes> {
-    encode_with_managed_fields(object, "")
+    encode_parts(object, None)
 }
 
 /// Encodes an object for the store, with `managedFields` given separately as raw JSON. If `managed_fields` is
 /// empty, the object's own `managedFields` are used.
 pub fn encode_with_managed_fields(object: &Value, managed_fields: &str) -> Result<Bytes> {
+    if managed_fields.is_empty() {
+        return encode(object);
+    }
+    encode_parts(object, Some(managed_fields))
+}
+
+/// Encodes an object. `managed_fields` is raw JSON that replaces the object's own `managedFields`.
+fn encode_parts(object: &Value, managed_fields: Option<&str>) -> Result<Bytes> {
     let map = object.as_object().ok_or_else(|| Error::internal("not an object"))?;
-    let mut writer = JsonWriter::with_capacity(4096 + managed_fields.len());
+    let mut writer = JsonWriter::with_capacity(INITIAL_CAPACITY + managed_fields.map_or(0, str::len));
 
     writer.out.push(b'{');
     for key in LEADING_FIELDS {
@@ -57,21 +67,19 @@ pub fn encode_with_managed_fields(object: &Value, managed_fields: &str) -> Resul
 fn write_metadata<'v>(
     writer: &mut JsonWriter<'v>,
     metadata: &'v Map<String, Value>,
-    entries: &str,
+    raw_managed_fields: Option<&str>,
 ) -> Result<()> {
     writer.out.push(b'{');
-    if entries.is_empty() {
-        writer.fields(metadata, FieldOrder::METADATA, &UNSTORED_FIELDS);
-    } else {
+    if let Some(entries) = raw_managed_fields {
         let [version, link] = UNSTORED_FIELDS;
         writer.fields(metadata, FieldOrder::METADATA, &[version, link, "managedFields"]);
+
         writer.key("managedFields");
-        managed_fields::copy(
-            &mut JsonScanner::new(entries.as_bytes()),
-            &managed_fields::STORED,
-            &mut writer.out,
-        )
-        .ok_or_else(|| Error::internal("malformed managedFields"))?;
+        let mut entries = JsonScanner::new(entries.as_bytes());
+        managed_fields::copy(&mut entries, &managed_fields::STORED, &mut writer.out)
+            .ok_or_else(|| Error::internal("malformed managedFields"))?;
+    } else {
+        writer.fields(metadata, FieldOrder::METADATA, &UNSTORED_FIELDS);
     }
     writer.out.push(b'}');
     Ok(())
@@ -134,7 +142,7 @@ pub fn split_managed_fields(stored: &[u8]) -> Option<(Vec<u8>, String)> {
 }
 
 fn sorted_managed_fields(json: &mut JsonScanner<'_>) -> Option<String> {
-    let mut entries = Vec::with_capacity(json.rest().len().min(4096));
+    let mut entries = Vec::with_capacity(json.rest().len().min(INITIAL_CAPACITY));
     managed_fields::copy(json, &managed_fields::BY_NAME, &mut entries)?;
     String::from_utf8(entries).ok()
 }

@@ -91,46 +91,53 @@ impl JsonPatchCost {
     /// Checks an operation against the limits before it is applied. Depth cannot be checked only at the end,
     /// because dropping a very deep value overflows the stack.
     fn charge(&mut self, document: &Value, operation: &PatchOperation) -> Result<(), PatchError> {
-        let inserted = inserted_size(document, operation).ok_or(PatchError::TooDeep)?;
-        match operation {
-            PatchOperation::Copy(copy) => {
-                self.copied += inserted;
-                let cost = document.pointer(copy.from.as_str()).map(MemoryCost::of).unwrap_or_default();
-                if self.copied <= MAX_BYTES && !budget::spend(cost) {
-                    return Err(unprocessable(budget::MemoryBudgetExceeded));
-                }
+        let inserted = inserted_value(document, operation);
+        if let Some(value) = inserted {
+            let path_depth = operation.path().as_str().matches('/').count();
+            if path_depth + value_depth(value) > MAX_DEPTH {
+                return Err(PatchError::TooDeep);
             }
-            PatchOperation::Move(_) => self.moved += inserted,
+        }
+
+        // The values of `add` and `replace` were charged when the patch was decoded.
+        match operation {
+            PatchOperation::Copy(_) => self.charge_copy(inserted)?,
+            PatchOperation::Move(_) => self.moved += inserted.map_or(0, estimated_size),
             _ => {}
         }
+
         self.moved += shifted_elements(document, operation);
-        if self.copied > MAX_BYTES {
-            let copied = self.copied;
-            return Err(unprocessable(format_args!("it copies {copied} bytes, more than {MAX_BYTES}")));
-        }
         if self.moved > MAX_MOVED {
             return Err(unprocessable("it moves too much in long lists or large objects"));
         }
         Ok(())
     }
+
+    /// Charges a copy to the patch's limit and to the request's memory budget. A missing source costs
+    /// nothing, because the operation fails when it is applied.
+    fn charge_copy(&mut self, source: Option<&Value>) -> Result<(), PatchError> {
+        self.copied += source.map_or(0, estimated_size);
+        if self.copied > MAX_BYTES {
+            let copied = self.copied;
+            return Err(unprocessable(format_args!("it copies {copied} bytes, more than {MAX_BYTES}")));
+        }
+
+        if !budget::spend(source.map(MemoryCost::of).unwrap_or_default()) {
+            return Err(unprocessable(budget::MemoryBudgetExceeded));
+        }
+        Ok(())
+    }
 }
 
-/// Returns the size in bytes of the value that an operation inserts, or `None` if it would be nested too deeply.
-fn inserted_size(document: &Value, operation: &PatchOperation) -> Option<usize> {
-    let value = match operation {
-        PatchOperation::Add(add) => Some(&add.value),
-        PatchOperation::Replace(replace) => Some(&replace.value),
-        PatchOperation::Copy(copy) => document.pointer(copy.from.as_str()),
-        PatchOperation::Move(from) => document.pointer(from.from.as_str()),
-        _ => None,
-    };
-    let Some(value) = value else { return Some(0) };
-
-    let depth = operation.path().as_str().matches('/').count();
-    if depth + value_depth(value) > MAX_DEPTH {
-        return None;
+/// Returns the value that an operation inserts into the document, if any.
+fn inserted_value<'v>(document: &'v Value, operation: &'v PatchOperation) -> Option<&'v Value> {
+    match operation {
+        PatchOperation::Add(operation) => Some(&operation.value),
+        PatchOperation::Replace(operation) => Some(&operation.value),
+        PatchOperation::Copy(operation) => document.pointer(operation.from.as_str()),
+        PatchOperation::Move(operation) => document.pointer(operation.from.as_str()),
+        PatchOperation::Remove(_) | PatchOperation::Test(_) => None,
     }
-    Some(estimated_size(value))
 }
 
 /// Returns the number of array elements that an operation shifts by inserting or removing.

@@ -58,6 +58,7 @@ pub(super) fn decode_message(
     Some(())
 }
 
+/// Returns `None` if the budget is exhausted. Its owner learns that from the budget, not from the decoder.
 fn charge(cost: MemoryCost) -> Option<()> {
     spend(cost).then_some(())
 }
@@ -125,8 +126,11 @@ fn decode_value(ty: &ProtobufFieldType, wire: WireValue<'_>, depth: usize) -> Op
 
 /// Converts a double to JSON. Like Go, writes whole numbers without a decimal point.
 fn double_to_json(number: f64) -> Value {
+    /// Below this magnitude, `f64` and `i64` both represent every integer exactly.
+    const EXACT_INTEGER_LIMIT: f64 = 1e15;
+
     let whole = number as i64;
-    let is_whole = number.abs() < 1e15 && whole as f64 == number;
+    let is_whole = number.abs() < EXACT_INTEGER_LIMIT && whole as f64 == number;
     if is_whole { whole.into() } else { number.into() }
 }
 

@@ -10,6 +10,12 @@ const FIXED_64: u32 = 1;
 const LENGTH_DELIMITED: u32 = 2;
 const FIXED_32: u32 = 5;
 
+/// A varint has this many bits of a number in each byte, least significant group first.
+const GROUP_BITS: u32 = 7;
+const GROUP_MASK: u8 = (1 << GROUP_BITS) - 1;
+/// The bit that is set in every byte of a varint except the last.
+const CONTINUATION_BIT: u8 = 1 << GROUP_BITS;
+
 /// The field numbers of a map entry.
 pub(super) const MAP_KEY_FIELD: u32 = 1;
 pub(super) const MAP_VALUE_FIELD: u32 = 2;
@@ -29,11 +35,11 @@ pub(super) struct WireReader<'b>(pub(super) &'b [u8]);
 impl<'b> WireReader<'b> {
     pub(super) fn varint(&mut self) -> Option<u64> {
         let mut number = 0_u64;
-        for shift in (0..64).step_by(7) {
+        for shift in (0..u64::BITS).step_by(GROUP_BITS as usize) {
             let (first, rest) = self.0.split_first()?;
             self.0 = rest;
-            number |= u64::from(first & 0x7f).checked_shl(shift)?;
-            if first & 0x80 == 0 {
+            number |= u64::from(first & GROUP_MASK).checked_shl(shift)?;
+            if first & CONTINUATION_BIT == 0 {
                 return Some(number);
             }
         }
@@ -71,6 +77,7 @@ impl<'b> Iterator for WireReader<'b> {
         }
         let field = self.field();
         if field.is_none() {
+            // The start of the next field is unknown after a malformed one, so the iteration ends.
             self.0 = &[];
         }
         Some(field)
@@ -90,8 +97,9 @@ impl ReverseWriter {
     pub(super) fn varint(&mut self, number: u64) {
         let groups = varint_length(number);
         for group in (0..groups).rev() {
-            let more = if group + 1 < groups { 0x80 } else { 0 };
-            self.0.push((number >> (7 * group)) as u8 & 0x7f | more);
+            let bits = (number >> (GROUP_BITS as usize * group)) as u8 & GROUP_MASK;
+            let continuation = if group + 1 < groups { CONTINUATION_BIT } else { 0 };
+            self.0.push(bits | continuation);
         }
     }
 
@@ -152,9 +160,9 @@ pub(super) trait WireBuffer {
 impl WireBuffer for Vec<u8> {
     #[inline]
     fn put_varint(&mut self, mut number: u64) {
-        while number >= 0x80 {
-            self.push(number as u8 | 0x80);
-            number >>= 7;
+        while number > u64::from(GROUP_MASK) {
+            self.push(number as u8 | CONTINUATION_BIT);
+            number >>= GROUP_BITS;
         }
         self.push(number as u8);
     }
@@ -184,7 +192,8 @@ fn tag(field: u32, wire_type: u32) -> u64 {
 }
 
 pub(super) fn varint_length(number: u64) -> usize {
-    (number | 1).bit_width().div_ceil(7) as usize
+    // Zero has no significant bits, but still takes one byte.
+    (number | 1).bit_width().div_ceil(GROUP_BITS) as usize
 }
 
 /// Returns the size of a length-delimited field with `length` bytes of content and a number below 16.

@@ -42,11 +42,23 @@ pub(super) fn encode_field(out: &mut ReverseWriter, field: &FieldDescriptor, val
             }
         }
         (ProtobufFieldType::List(_) | ProtobufFieldType::Map(_), _) => {}
-        // Bytes and string list fields are Go slices, for which nil differs from empty.
-        (ProtobufFieldType::Bytes | ProtobufFieldType::Strings, None) => {}
-        (_, None) if field.presence == FieldPresence::Pointer || field.minors.is_some() => {}
-        (ty, value) => encode_value(out, field.number, ty, value.unwrap_or(&Value::Null)),
+        (ty, Some(value)) => encode_value(out, field.number, ty, value),
+        (ty, None) => {
+            if !is_omitted_when_unset(field) {
+                encode_value(out, field.number, ty, &Value::Null);
+            }
+        }
     }
+}
+
+/// Whether an unset field is left out, rather than written as its zero value.
+fn is_omitted_when_unset(field: &FieldDescriptor) -> bool {
+    // For Go's pointers and slices, nil differs from zero or empty.
+    let is_nullable = field.presence == FieldPresence::Pointer
+        || matches!(field.ty, ProtobufFieldType::Bytes | ProtobufFieldType::Strings);
+    // One encoder serves all Kubernetes versions, and those that lack a field do not write it.
+    let is_version_specific = field.minors.is_some();
+    is_nullable || is_version_specific
 }
 
 /// Encodes a single value, writing the zero value for null.

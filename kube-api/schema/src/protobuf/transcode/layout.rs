@@ -11,6 +11,8 @@ use crate::protobuf::write;
 const MAX_FIELDS: usize = 64;
 /// The size of the hash table of field names.
 const BUCKETS: usize = 256;
+/// The content of an unused bucket. It is the index of no field, so a lookup ends there.
+const FREE_BUCKET: u8 = u8::MAX;
 
 /// The fields of a message by JSON name, and their encoding when absent.
 pub(in crate::protobuf) struct MessageLayout {
@@ -18,7 +20,7 @@ pub(in crate::protobuf) struct MessageLayout {
     fields: Vec<&'static FieldDescriptor>,
     own_fields: usize,
     inlined: Vec<InlinedMessage>,
-    /// A hash table of indexes into `fields`, with linear probing. Free buckets hold `u8::MAX`.
+    /// A hash table of indexes into `fields`, with linear probing.
     by_name: [u8; BUCKETS],
     /// The zero values of all fields, concatenated so that a run of absent fields is one copy.
     absent: Vec<u8>,
@@ -37,20 +39,29 @@ struct InlinedMessage {
 
 /// The fields that one JSON object has, and where their encodings are in the scratch buffer.
 pub(super) struct PresentFields {
+    /// Bit `n` is set if the field with index `n` is present.
     mask: u64,
-    ranges: [[u32; 2]; MAX_FIELDS],
+    ranges: [ScratchRange; MAX_FIELDS],
+}
+
+/// A range of bytes in the scratch buffer, at half the size of a `Range<usize>`.
+#[derive(Clone, Copy, Default)]
+struct ScratchRange {
+    start: u32,
+    end: u32,
 }
 
 impl MessageLayout {
     /// Returns `None` if the message has too many fields.
     pub(in crate::protobuf) fn new(message: &'static MessageDescriptor) -> Option<Self> {
         let (fields, inlined) = flatten(message)?;
-        let mut by_name = [u8::MAX; BUCKETS];
+        let mut by_name = [FREE_BUCKET; BUCKETS];
         let mut absent = Vec::new();
         let mut absent_offsets = vec![0];
         for (index, field) in (0_u8..).zip(&fields) {
+            // An inlined message is no JSON member, and `write` always makes it a present field.
             if field.presence != FieldPresence::Inline {
-                let free = buckets(field.name.as_bytes()).find(|at| by_name[*at] == u8::MAX)?;
+                let free = buckets(field.name.as_bytes()).find(|at| by_name[*at] == FREE_BUCKET)?;
                 by_name[free] = index;
                 let mut zero = ReverseWriter::default();
                 write::encode_field(&mut zero, field, None);
@@ -130,7 +141,7 @@ impl MessageLayout {
 
 impl Default for PresentFields {
     fn default() -> Self {
-        Self { mask: 0, ranges: [[0; 2]; MAX_FIELDS] }
+        Self { mask: 0, ranges: [ScratchRange::default(); MAX_FIELDS] }
     }
 }
 
@@ -138,7 +149,9 @@ impl PresentFields {
     /// Records a field. As in a parsed object, the last of duplicate members wins.
     #[inline]
     pub(super) fn insert(&mut self, index: usize, range: Range<usize>) -> Option<()> {
-        *self.ranges.get_mut(index)? = [range.start.try_into().ok()?, range.end.try_into().ok()?];
+        let start = u32::try_from(range.start).ok()?;
+        let end = u32::try_from(range.end).ok()?;
+        *self.ranges.get_mut(index)? = ScratchRange { start, end };
         self.mask |= 1 << index;
         Some(())
     }
@@ -153,7 +166,8 @@ impl PresentFields {
         std::iter::from_fn(move || {
             // An empty mask has 64 trailing zeros, which is out of bounds and ends the iteration.
             let index = mask.trailing_zeros() as usize;
-            let [start, end] = *self.ranges.get(index)?;
+            let ScratchRange { start, end } = *self.ranges.get(index)?;
+            // Clear the lowest set bit, which is this field's.
             mask &= mask - 1;
             Some((index, start as usize..end as usize))
         })
@@ -185,8 +199,12 @@ fn flatten(
 /// merely costs another probe.
 #[inline]
 fn buckets(name: &[u8]) -> impl Iterator<Item = usize> {
+    // Any multipliers give correct results. These are primes, to spread similar names over the table.
+    const LENGTH_MULTIPLIER: usize = 59;
+    const FIRST_BYTE_MULTIPLIER: usize = 13;
+
     let first = usize::from(name.first().copied().unwrap_or_default());
     let last = usize::from(name.last().copied().unwrap_or_default());
-    let hash = name.len() * 59 + first * 13 + last;
+    let hash = name.len() * LENGTH_MULTIPLIER + first * FIRST_BYTE_MULTIPLIER + last;
     (hash..hash + BUCKETS).map(|bucket| bucket % BUCKETS)
 }

@@ -52,9 +52,19 @@ pub(super) fn transcode(
     result
 }
 
+/// The conversion of one object. Its methods return `None` to hand the input to the general encoder, which
+/// either encodes it or finds it malformed.
 struct Transcoder<'a> {
     json: JsonScanner<'a>,
     memo: Option<&'a mut MemberMemo>,
+}
+
+/// The result of converting one member of a JSON object.
+enum MemberOutcome {
+    /// The member was encoded as the field with this index in the [`MessageLayout`].
+    Written { index: usize },
+    /// The message has no field of the member's name.
+    Skipped,
 }
 
 /// JSON members come in any order and protobuf fields by number, so a message collects its fields at the end of
@@ -106,10 +116,14 @@ impl Transcoder<'_> {
             let remembered = self.memo.as_deref_mut().and_then(|memo| memo.get(position, layout, json));
             let index = if let Some(member) = remembered {
                 buffers.scratch.extend_from_slice(member.encoded);
+                // The remembered text includes the comma or brace that ends the member.
                 has_more = self.json.advance(member.json.len())?.ends_with(b",");
                 member.index
             } else {
-                let index = self.member(layout, path, buffers.swapped())?;
+                let index = match self.member(layout, path, buffers.swapped())? {
+                    MemberOutcome::Written { index } => Some(index),
+                    MemberOutcome::Skipped => None,
+                };
                 has_more = self.json.next(b'}')?;
                 if let Some(memo) = &mut self.memo {
                     let json = self.json.consumed_of(json);
@@ -137,23 +151,24 @@ impl Transcoder<'_> {
         Some(())
     }
 
-    /// Writes the next member of an object, and returns the index of its field if the message has one.
+    /// Writes the next member of an object, or skips it if the message has no field for it.
     #[inline(never)]
     fn member(
         &mut self,
         layout: &MessageLayout,
         path: MemberPath,
         buffers: Buffers<'_>,
-    ) -> Option<Option<usize>> {
+    ) -> Option<MemberOutcome> {
         let Some((index, field)) = layout.find(&self.json.key()?) else {
-            return self.json.skip().map(|()| None);
+            self.json.skip()?;
+            return Some(MemberOutcome::Skipped);
         };
         if self.json.literal(b"null").is_some() {
             buffers.out.extend_from_slice(layout.absent(index..index + 1));
         } else {
             self.field(field, path.inside(index), buffers)?;
         }
-        Some(Some(index))
+        Some(MemberOutcome::Written { index })
     }
 
     fn field(&mut self, field: &FieldDescriptor, path: MemberPath, mut buffers: Buffers<'_>) -> Option<()> {
