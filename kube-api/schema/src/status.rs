@@ -7,6 +7,11 @@ use serde_json::{Map, Value, json};
 use crate::error::{Error, FieldConflict, Target};
 use crate::field::FieldError;
 
+/// Upstream's `StatusReasonUnknown`, for which a `Status` has no `reason` field.
+const REASON_UNKNOWN: &str = "";
+/// The retry delay of a 429 response whose error has none of its own.
+const DEFAULT_RETRY_AFTER_SECONDS: u32 = 1;
+
 impl Error {
     /// The HTTP status code.
     pub fn code(&self) -> StatusCode {
@@ -42,7 +47,7 @@ impl Error {
             Self::Unavailable(_) => (StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable"),
             Self::Internal(_) | Self::Unreadable(_) => (StatusCode::INTERNAL_SERVER_ERROR, "InternalError"),
             // Like upstream, respond with 500 and no reason for unclassified errors.
-            Self::Untyped(_) | Self::Conversion(_) => (StatusCode::INTERNAL_SERVER_ERROR, ""),
+            Self::Untyped(_) | Self::Conversion(_) => (StatusCode::INTERNAL_SERVER_ERROR, REASON_UNKNOWN),
         }
     }
 
@@ -56,16 +61,19 @@ impl Error {
             "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
             "message": self.to_string(), "code": code.as_u16(),
         });
-        if !reason.is_empty() {
+        if reason != REASON_UNKNOWN {
             status["reason"] = reason.into();
         }
         let details = self.details();
-        if !details.is_empty()
-            || matches!(self, Self::UnknownResource | Self::MethodNotAllowed | Self::ForbiddenPath { .. })
-        {
+        if !details.is_empty() || self.keeps_empty_details() {
             status["details"] = Value::Object(details);
         }
         status
+    }
+
+    /// Whether the `Status` has `"details": {}`, as upstream's does for these errors that name no object.
+    fn keeps_empty_details(&self) -> bool {
+        matches!(self, Self::UnknownResource | Self::MethodNotAllowed | Self::ForbiddenPath { .. })
     }
 
     /// Returns the number of seconds after which the client may retry, if any.
@@ -75,7 +83,7 @@ impl Error {
                 Some(*retry_after)
             }
             Self::Overloaded { retry_after } => Some(*retry_after),
-            Self::TooManyRequests(_) => Some(1),
+            Self::TooManyRequests(_) => Some(DEFAULT_RETRY_AFTER_SECONDS),
             _ => None,
         }
     }
@@ -124,7 +132,7 @@ fn classify_denial(status: &Value) -> (StatusCode, &'static str) {
     let code = status.get("code").and_then(Value::as_u64).and_then(|code| u16::try_from(code).ok());
     let code = code.and_then(|code| StatusCode::from_u16(code).ok()).unwrap_or(StatusCode::FORBIDDEN);
     let reason = REASONS.into_iter().find(|reason| status.get("reason").is_some_and(|given| given == reason));
-    (code, reason.unwrap_or_default())
+    (code, reason.unwrap_or(REASON_UNKNOWN))
 }
 
 /// Builds the `Status` for a successful delete.

@@ -46,7 +46,8 @@ impl DecodeCache {
         let value = Arc::new(value);
         // Do not cache objects decoded with a CRD schema: the result changes with the schema, even at the
         // same revision.
-        if size <= MAX_OBJECT_BYTES && kind.rules.reading() == 0 {
+        let is_served_as_stored = kind.rules.reading() == 0;
+        if size <= MAX_OBJECT_BYTES && is_served_as_stored {
             let mut cached = self.0.lock();
             if cached.len() >= MAX_OBJECTS {
                 cached.clear();

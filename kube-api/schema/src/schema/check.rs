@@ -88,7 +88,7 @@ impl Definition {
 
     /// Like [`Definition::check`], but removes and returns mismatched values instead of failing.
     pub fn coerce(&self, value: &mut Value) -> Vec<MismatchedValue> {
-        self.coerce_with(value, QuantityForm::Canonical).mismatches.unwrap_or_default()
+        self.coerce_with(value, QuantityForm::Canonical).mismatches
     }
 
     /// Like [`Definition::coerce`], but returns the paths of the unknown fields.

@@ -47,14 +47,19 @@ fn build_definition(name: &str, schema: &Value, preserve: bool) -> Definition {
         atomic: false,
         unions: Vec::new(),
         line: None,
+        // A CRD belongs to no Kubernetes version. This is the one that `object_meta` uses for its metadata.
         level: crate::Level::V1_35,
     }
 }
 
-fn build_schema(name: &str, schema: &Value, preserve: bool) -> Schema {
+fn build_type(name: &str, schema: &Value, preserve: bool) -> Type {
+    // This extension takes the place of `type`.
+    if is_flag_set(schema, "x-kubernetes-int-or-string") {
+        return Type::IntOrString;
+    }
+
     let preserve = preserve || is_flag_set(schema, PRESERVE);
-    let ty = match text(&schema["type"]) {
-        _ if is_flag_set(schema, "x-kubernetes-int-or-string") => Type::IntOrString,
+    match text(&schema["type"]) {
         "string" => Type::String,
         "boolean" => Type::Bool,
         "integer" => Type::Int64,
@@ -68,8 +73,11 @@ fn build_schema(name: &str, schema: &Value, preserve: bool) -> Schema {
             _ => Type::Struct(build_object(name, schema, preserve)),
         },
         _ => Type::Any,
-    };
+    }
+}
 
+fn build_schema(name: &str, schema: &Value, preserve: bool) -> Schema {
+    let ty = build_type(name, schema, preserve);
     let keys = schema.get("x-kubernetes-list-map-keys").and_then(Value::as_array);
     let keys = keys.into_iter().flatten().filter_map(Value::as_str).map(str::to_owned);
     Schema {

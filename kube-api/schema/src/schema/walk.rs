@@ -19,10 +19,20 @@ pub(super) struct SchemaChecker<'s> {
     pub(super) unknown: Vec<String>,
     path: String,
     fields: Vec<&'s str>,
-    /// The values that were removed because they do not match the schema. If `None`, the first mismatch fails
-    /// the check.
-    pub(super) mismatches: Option<Vec<MismatchedValue>>,
+    on_mismatch: MismatchPolicy,
+    /// The values that were removed under [`MismatchPolicy::Remove`].
+    pub(super) mismatches: Vec<MismatchedValue>,
     quantity_form: QuantityForm,
+}
+
+/// The handling of a value that does not match its schema.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum MismatchPolicy {
+    /// The first mismatch fails the check.
+    #[default]
+    Fail,
+    /// The value is removed and recorded, for as long as the memory budget covers the record.
+    Remove,
 }
 
 /// The maximum number of unknown fields that are reported.
@@ -33,7 +43,7 @@ pub(super) type SchemaCheckResult = Result<(), CheckError>;
 impl<'s> SchemaChecker<'s> {
     /// Creates a checker that removes mismatched values instead of failing.
     pub(super) fn coercing(quantity_form: QuantityForm) -> Self {
-        Self { mismatches: Some(Vec::new()), quantity_form, ..Self::default() }
+        Self { on_mismatch: MismatchPolicy::Remove, quantity_form, ..Self::default() }
     }
 
     /// Checks a value against a definition. `owner` is the enclosing struct, for error messages.
@@ -101,13 +111,16 @@ impl<'s> SchemaChecker<'s> {
         check: impl FnOnce(&mut Self, &mut Value) -> SchemaCheckResult,
     ) -> SchemaCheckResult {
         let result = check(self, value);
-        match (result, &mut self.mismatches) {
-            (Err(_), Some(mismatches)) if spend(MemoryCost::ITEM + MemoryCost::string(self.path.len())) => {
-                mismatches.push((self.path.clone(), value.take()));
-                Ok(())
-            }
-            (result, _) => result,
+        if result.is_ok() || self.on_mismatch == MismatchPolicy::Fail {
+            return result;
         }
+
+        let is_within_budget = spend(MemoryCost::ITEM + MemoryCost::string(self.path.len()));
+        if !is_within_budget {
+            return result;
+        }
+        self.mismatches.push((self.path.clone(), value.take()));
+        Ok(())
     }
 
     fn push(&mut self, name: &str) {
@@ -162,7 +175,7 @@ impl<'s> SchemaChecker<'s> {
             // Writing to a `String` cannot fail.
             _ = write!(self.path, "[{at}]");
             at += 1;
-            let kept = result.is_err() || self.check_element(item, value, owner, &mut result);
+            let kept = self.check_element(item, value, owner, &mut result);
             self.path.truncate(length);
             kept
         });
@@ -182,7 +195,7 @@ impl<'s> SchemaChecker<'s> {
         let mut result = Ok(());
         map.retain(|key, value| {
             self.push(key);
-            let kept = result.is_err() || self.check_element(item, value, owner, &mut result);
+            let kept = self.check_element(item, value, owner, &mut result);
             self.path.truncate(length);
             kept
         });
@@ -190,6 +203,9 @@ impl<'s> SchemaChecker<'s> {
     }
 
     /// Checks a list or map element, and returns whether to keep it. As in Go, `null` becomes the zero value.
+    ///
+    /// The callers' `retain` can neither fail nor stop early, so the first error goes to `result`, and later
+    /// elements are kept without being checked.
     fn check_element(
         &mut self,
         item: &'s Schema,
@@ -197,28 +213,29 @@ impl<'s> SchemaChecker<'s> {
         owner: Option<&Definition>,
         result: &mut SchemaCheckResult,
     ) -> bool {
+        if result.is_err() {
+            return true;
+        }
         if value.is_null() {
             *value = zero_value(&item.ty);
             return true;
         }
 
-        let mismatches_before = self.mismatch_count();
+        let mismatches_before = self.mismatches.len();
         *result = self.check_or_remove(value, |checker, value| checker.check_type(&item.ty, value, owner));
 
         // A zero time also becomes `null`, but stays in its list or map.
-        let was_removed = value.is_null() && self.mismatch_count() > mismatches_before;
+        let was_removed = value.is_null() && self.mismatches.len() > mismatches_before;
         !was_removed
     }
 
-    fn mismatch_count(&self) -> usize {
-        self.mismatches.as_ref().map_or(0, Vec::len)
-    }
-
+    /// Builds the error of Go's JSON decoder for a value that does not fit the Go type `expected`.
     fn mismatch(&self, value: &Value, owner: Option<&Definition>, expected: &str) -> CheckError {
         let found = match value {
             Value::Null => "null".to_owned(),
             Value::Bool(_) => "bool".to_owned(),
-            Value::Number(n) if expected.starts_with("int") => format!("number {n}"),
+            // Go shows a number that an integer type cannot hold, such as a fraction.
+            Value::Number(n) if matches!(expected, "int32" | "int64") => format!("number {n}"),
             Value::Number(_) => "number".to_owned(),
             Value::String(_) => "string".to_owned(),
             Value::Array(_) => "array".to_owned(),

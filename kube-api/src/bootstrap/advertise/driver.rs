@@ -44,9 +44,20 @@ struct AdvertiserState {
     lease: Option<i64>,
     /// The server addresses read at startup, kept until they are first published.
     initial_servers: Option<ServerAddresses>,
-    has_published: bool,
-    is_withdrawn: bool,
+    phase: Phase,
     outage: Outage,
+}
+
+/// The stages of this server's entry in the endpoints.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// No write has succeeded yet. The first one also sets the port.
+    #[default]
+    Starting,
+    /// This server has been listed, and later writes keep the existing port.
+    Published,
+    /// This server is shutting down, and must not be listed again.
+    Withdrawn,
 }
 
 /// Returns the store without its encryption layer, because master leases are not API objects and are never
@@ -102,22 +113,31 @@ impl EndpointAdvertiser {
 
     async fn try_publish(&self, registry: &Registry) -> Result<()> {
         let mut state = self.state.lock().await;
-        if state.is_withdrawn {
+        if state.phase == Phase::Withdrawn {
             return Ok(());
         }
-        let servers = match (self.reconciler, state.initial_servers.take()) {
-            (EndpointReconciler::MasterCount(max_servers), _) => {
-                AddressUpdate::Add(self.address.to_string(), max_servers)
-            }
-            (_, Some(addresses)) => AddressUpdate::Replace(addresses),
-            _ => AddressUpdate::Replace(
-                leases::renew(unencrypted_store(registry), self.address, &mut state.lease).await?,
-            ),
+
+        let servers = if let EndpointReconciler::MasterCount(max_servers) = self.reconciler {
+            AddressUpdate::Add { own: self.address.to_string(), max_servers }
+        } else {
+            AddressUpdate::Replace(self.live_servers(registry, &mut state).await?)
         };
-        let plan = DesiredEndpoints { servers, port: self.port, keeps_port: state.has_published };
-        write_endpoints(registry, &plan).await?;
-        state.has_published = true;
+        let keeps_port = state.phase == Phase::Published;
+        write_endpoints(registry, &DesiredEndpoints { servers, port: self.port, keeps_port }).await?;
+        state.phase = Phase::Published;
         Ok(())
+    }
+
+    /// Returns the servers that hold a lease, after renewing this server's unless `start` has just acquired it.
+    async fn live_servers(
+        &self,
+        registry: &Registry,
+        state: &mut AdvertiserState,
+    ) -> Result<ServerAddresses> {
+        match state.initial_servers.take() {
+            Some(addresses) => Ok(addresses),
+            None => leases::renew(unencrypted_store(registry), self.address, &mut state.lease).await,
+        }
     }
 
     /// Permanently removes this server from the endpoints, so that clients are no longer routed to it.
@@ -136,7 +156,7 @@ impl EndpointAdvertiser {
 
     async fn try_withdraw(&self, registry: &Registry) -> Result<()> {
         let mut state = self.state.lock().await;
-        state.is_withdrawn = true;
+        state.phase = Phase::Withdrawn;
         let servers = match self.reconciler {
             EndpointReconciler::MasterCount(_) => AddressUpdate::Remove(self.address.to_string()),
             _ => {

@@ -18,8 +18,8 @@ pub(super) type ServerAddresses = BTreeSet<String>;
 pub(super) enum AddressUpdate {
     /// Replaces the current addresses with this set.
     Replace(ServerAddresses),
-    /// Adds this address to the current addresses, and trims them to the given maximum count.
-    Add(String, usize),
+    /// Adds this server's address to the current addresses, and drops others beyond `max_servers`.
+    Add { own: String, max_servers: usize },
     /// Removes this address from the current addresses.
     Remove(String),
 }
@@ -32,14 +32,18 @@ impl AddressUpdate {
                 current.remove(own);
                 current
             }
-            Self::Add(own, max_servers) => {
+            Self::Add { own, max_servers } => {
                 current.insert(own.clone());
+                // This server's own address always stays.
                 while current.len() > (*max_servers).max(1) {
                     // Drops the address that follows this server's in sorted order, wrapping around. Every
                     // API server does the same, so the endpoints converge.
-                    let next =
-                        current.iter().find(|address| *address > own).or_else(|| current.first()).cloned();
-                    current.remove(&next.unwrap_or_default());
+                    let next = current.iter().find(|address| *address > own).cloned();
+                    if let Some(next) = next {
+                        current.remove(&next);
+                    } else {
+                        current.pop_first();
+                    }
                 }
                 current
             }
@@ -134,7 +138,7 @@ mod tests {
 
     #[test]
     fn address_update_replaces_removes_and_trims_to_count() {
-        let with = |own: &str, max_servers| AddressUpdate::Add(own.to_owned(), max_servers);
+        let with = |own: &str, max_servers| AddressUpdate::Add { own: own.to_owned(), max_servers };
         for (servers, current, expected) in [
             (AddressUpdate::Replace(set(&["b", "a"])), &["c"][..], &["a", "b"][..]),
             (AddressUpdate::Remove("b".to_owned()), &["a", "b"], &["a"]),
