@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Pod;
-use serde_json::{Map, Value, json};
+use k8s_openapi::api::core::v1::{Pod, ResourceRequirements};
+use serde::Serialize;
+use serde_json::json;
 
 use super::tracked_pod::TrackedPod;
 use crate::{
@@ -52,39 +53,42 @@ pub(super) fn record_resize(events: &KubeletEventRecorder, pod: &TrackedPod, eve
     };
 
     let level = if error.is_some() { Level::Warning } else { Level::Normal };
-    let details = resize_details(pod, error);
-    events.pod(pod.current(), None, level, reason, format!("Pod resize {outcome}: {details}"));
+    let details = ResizeDetails {
+        init_containers: container_resources(pod, &[ContainerKind::Init, ContainerKind::Sidecar]),
+        containers: container_resources(pod, &[ContainerKind::App]),
+        generation: pod.current().metadata.generation,
+        error,
+    };
+    events.pod(pod.current(), None, level, reason, format!("Pod resize {outcome}: {}", json!(details)));
 }
 
-/// Formats the resources of a pod's containers as in upstream's resize events.
-fn resize_details(pod: &TrackedPod, error: Option<String>) -> Value {
-    let mut details = Map::new();
+/// The JSON in the message of upstream's resize events.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ResizeDetails<'a> {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    init_containers: Vec<ContainerResources<'a>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    containers: Vec<ContainerResources<'a>>,
+    generation: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+}
 
-    let init_containers =
-        container_resources(pod.containers(), &[ContainerKind::Init, ContainerKind::Sidecar]);
-    if !init_containers.is_empty() {
-        details.insert("initContainers".to_owned(), Value::Array(init_containers));
-    }
-    let containers = container_resources(pod.containers(), &[ContainerKind::App]);
-    if !containers.is_empty() {
-        details.insert("containers".to_owned(), Value::Array(containers));
-    }
-
-    details.insert("generation".to_owned(), Value::from(pod.current().metadata.generation));
-    if let Some(error) = error {
-        details.insert("error".to_owned(), Value::String(error));
-    }
-    Value::Object(details)
+#[derive(Serialize)]
+struct ContainerResources<'a> {
+    name: &'a str,
+    resources: ResourceRequirements,
 }
 
 /// Lists the name and resources of each container of these kinds.
-fn container_resources(containers: &[PodContainer], kinds: &[ContainerKind]) -> Vec<Value> {
-    containers
+fn container_resources<'a>(pod: &'a TrackedPod, kinds: &[ContainerKind]) -> Vec<ContainerResources<'a>> {
+    pod.containers()
         .iter()
         .filter(|container| kinds.contains(&container.kind))
-        .map(|container| {
-            let resources = container.spec.resources.clone().unwrap_or_default();
-            json!({"name": container.name(), "resources": resources})
+        .map(|container| ContainerResources {
+            name: container.name(),
+            resources: container.spec.resources.clone().unwrap_or_default(),
         })
         .collect()
 }

@@ -1,5 +1,6 @@
 //! Decides when a pod's status is sent to the API server. Does no I/O.
 
+use http::StatusCode;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::PodStatus;
 use kube_ctrl_informer::ObjectIdentity;
@@ -175,16 +176,22 @@ impl StatusReporter {
     }
 }
 
-/// Returns whether the API server has refused a patch, rather than failed to handle it. For its own errors, only the
-/// message tells a full store or a large object from an outage.
+/// Returns whether the API server has refused a patch, rather than failed to handle it. In a 5xx response, only
+/// the server's message tells a full store or a large object from an outage.
 fn is_refusal(error: &Error) -> bool {
     const STORE_LIMITS: [&str; 3] = ["store is full", "database space exceeded", "too large"];
 
     let Error::Api(error) = error else { return false };
     let kube::Error::Api(status) = &**error else { return false };
-    match status.code {
-        400 | 403 | 413 | 422 => true,
-        500 | 503 => STORE_LIMITS.iter().any(|text| status.message.contains(*text)),
+    let Ok(code) = StatusCode::from_u16(status.code) else { return false };
+    match code {
+        StatusCode::BAD_REQUEST
+        | StatusCode::FORBIDDEN
+        | StatusCode::PAYLOAD_TOO_LARGE
+        | StatusCode::UNPROCESSABLE_ENTITY => true,
+        StatusCode::INTERNAL_SERVER_ERROR | StatusCode::SERVICE_UNAVAILABLE => {
+            STORE_LIMITS.iter().any(|text| status.message.contains(*text))
+        }
         _ => false,
     }
 }

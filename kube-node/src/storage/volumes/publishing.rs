@@ -120,7 +120,10 @@ impl VolumeManager {
         };
         let spec = Api::<CSIDriver>::all(self.client.clone()).get_opt(&source.driver).await?;
         let policy = CsiDriverPolicy::new(spec.map(|driver| driver.spec), driver.is_built_in());
-        let vol_data = CsiVolumeData::new(&source.driver, &source.volume_handle, bound.is_none());
+        let vol_data = match bound {
+            Some(_) => CsiVolumeData::persistent(&source.driver, &source.volume_handle),
+            None => CsiVolumeData::inline(&source.driver, &source.volume_handle),
+        };
         let csi_volume = CsiPodVolume { pod_volume, source, bound, vol_data, driver, policy };
 
         let request = match published {
@@ -158,7 +161,7 @@ impl VolumeManager {
         let mut request = base_publish_request(csi_volume, setup)?;
         let is_exclusive = request.options.access_mode == AccessMode::ReadWriteOncePod;
         let label = self.reserve_with_label(csi_volume, &request.target_path, is_exclusive).await?;
-        if !label.is_empty() {
+        if let Some(label) = &label {
             request.mount_flags.push(format!("context=\"{label}\""));
         }
 
@@ -190,8 +193,9 @@ impl VolumeManager {
         &self,
         csi_volume: &CsiPodVolume<'_>,
         request: &PublishVolume,
-        selinux_label: String,
+        selinux_label: Option<String>,
     ) -> Result<()> {
+        let selinux_label = selinux_label.unwrap_or_default();
         let PublishVolume { volume, staging_path, fs_type, mount_flags, fs_group, mut options, .. } =
             request.clone();
         options.secrets = self.secrets(csi_volume.source.node_stage_secret_ref.as_ref()).await?;

@@ -85,10 +85,20 @@ impl LabelError {
 /// The SELinux label that a pod asks for on a volume.
 struct RequestedLabel {
     volume: SeLinuxVolume,
-    /// Empty if the volume's files are to be relabelled instead.
-    label: String,
-    /// Whether volumes of this access mode are mounted with their label.
+    /// `None` if the volume's files are to be relabelled instead.
+    label: Option<String>,
+    /// Whether volumes of this access mode are mounted with their label. If not, it only counts in the metrics.
     is_enforced: bool,
+}
+
+impl RequestedLabel {
+    /// Returns the label for the mount in the form of `vol_data.json`, where it is empty if there is none.
+    fn to_recorded(&self) -> String {
+        match &self.label {
+            Some(label) if self.is_enforced => label.clone(),
+            Some(_) | None => String::new(),
+        }
+    }
 }
 
 /// A volume is in use, or still staged, with another SELinux label than a pod needs.
@@ -101,41 +111,44 @@ pub(super) struct LabelConflict {
 }
 
 impl VolumeManager {
-    /// Records that a pod uses a volume, and returns the label to mount it with, which may be empty.
+    /// Records that a pod uses a volume, and returns the label to mount it with, if any.
     pub(super) async fn reserve_with_label(
         &self,
         csi_volume: &CsiPodVolume<'_>,
         target: &Path,
         is_exclusive: bool,
-    ) -> Result<String> {
+    ) -> Result<Option<String>> {
         let requested = self.requested_label(csi_volume).await?;
-        let label =
-            requested.as_ref().map(|it| if it.is_enforced { it.label.clone() } else { String::new() });
+        let label = requested.as_ref().map(RequestedLabel::to_recorded);
         let reserved = self.drivers.reserve(&csi_volume.vol_data, target, is_exclusive, label).await?;
 
         if let Some(RequestedLabel { volume, label, .. }) = requested {
+            let label = label.unwrap_or_default();
             let mut metrics = self.metrics.selinux();
             match reserved {
                 Ok(_) => metrics.add_user(&volume, &pod_ref(csi_volume.pod_volume.pod).uid, &label),
                 Err(_) => metrics.count(SeLinuxMetric::Error(SeLinuxProblem::VolumeMismatch), &volume),
             }
         }
-        reserved.map_err(|conflict| Error::Conflict(conflict.to_string()))
+
+        let recorded = reserved.map_err(|conflict| Error::Conflict(conflict.to_string()))?;
+        Ok(Some(recorded).filter(|label| !label.is_empty()))
     }
 
     /// Returns `None` if labels do not apply to the volume.
     async fn requested_label(&self, csi_volume: &CsiPodVolume<'_>) -> Result<Option<RequestedLabel>> {
         let Some(bound) = csi_volume.bound.filter(|bound| !bound.is_block()) else { return Ok(None) };
         let Some(file_label) = self.selinux.file_label().await else { return Ok(None) };
+        let access_mode = PvAccessMode::widest_of(bound);
         let volume = SeLinuxVolume {
             driver: csi_volume.source.driver.clone(),
             handle: csi_volume.source.volume_handle.clone(),
-            access_mode: widest_access_mode(bound),
+            access_mode: access_mode.map_or("", PvAccessMode::metric_label),
         };
         if !allows_context_mount(csi_volume, bound) {
-            return Ok(Some(RequestedLabel { volume, label: String::new(), is_enforced: false }));
+            return Ok(Some(RequestedLabel { volume, label: None, is_enforced: false }));
         }
-        let is_enforced = volume.access_mode == "RWOP"
+        let is_enforced = access_mode == Some(PvAccessMode::ReadWriteOncePod)
             || self.selinux.version.minor(&self.client).await? >= ALL_ACCESS_MODES_SINCE;
 
         let label = match volume_label(csi_volume.pod_volume.pod, csi_volume.pod_volume.name, file_label) {
@@ -147,7 +160,7 @@ impl VolumeManager {
             // The mount would not use the label, so the problem is only counted.
             Err(error) => {
                 self.metrics.selinux().count(SeLinuxMetric::Warning(error.problem()), &volume);
-                String::new()
+                None
             }
         };
         Ok(Some(RequestedLabel { volume, label, is_enforced }))
@@ -163,30 +176,49 @@ fn allows_context_mount(csi_volume: &CsiPodVolume<'_>, bound: &BoundClaim) -> bo
         && !has_context_option(bound.mount_options())
 }
 
-/// Returns the abbreviation of the PV's least restrictive access mode.
-fn widest_access_mode(bound: &BoundClaim) -> &'static str {
-    const WIDEST_FIRST: [(&str, &str); 4] = [
-        ("ReadWriteMany", "RWX"),
-        ("ReadOnlyMany", "ROX"),
-        ("ReadWriteOnce", "RWO"),
-        ("ReadWriteOncePod", "RWOP"),
-    ];
+/// The access modes of a PV, from the most restrictive to the least.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(clippy::enum_variant_names, reason = "these are the names in the API")]
+enum PvAccessMode {
+    ReadWriteOncePod,
+    ReadWriteOnce,
+    ReadOnlyMany,
+    ReadWriteMany,
+}
 
-    for (name, abbreviation) in WIDEST_FIRST {
-        if bound.spec.access_modes.iter().flatten().any(|mode| mode == name) {
-            return abbreviation;
+impl PvAccessMode {
+    /// Returns the PV's least restrictive access mode.
+    fn widest_of(bound: &BoundClaim) -> Option<Self> {
+        bound.spec.access_modes.iter().flatten().filter_map(|name| Self::parse(name)).max()
+    }
+
+    fn parse(name: &str) -> Option<Self> {
+        match name {
+            "ReadWriteOncePod" => Some(Self::ReadWriteOncePod),
+            "ReadWriteOnce" => Some(Self::ReadWriteOnce),
+            "ReadOnlyMany" => Some(Self::ReadOnlyMany),
+            "ReadWriteMany" => Some(Self::ReadWriteMany),
+            _ => None,
         }
     }
-    ""
+
+    fn metric_label(self) -> &'static str {
+        match self {
+            Self::ReadWriteOncePod => "RWOP",
+            Self::ReadWriteOnce => "RWO",
+            Self::ReadOnlyMany => "ROX",
+            Self::ReadWriteMany => "RWX",
+        }
+    }
 }
 
 pub(super) fn has_context_option(options: &[String]) -> bool {
     options.iter().any(|option| option.starts_with("context="))
 }
 
-/// Returns the file label on which the containers that mount `volume` agree. It is empty if they set no level,
+/// Returns the file label on which the containers that mount `volume` agree. There is none if they set no level,
 /// because the runtime then picks one.
-fn volume_label(pod: &Pod, volume: &str, file_label: &str) -> Result<String, LabelError> {
+fn volume_label(pod: &Pod, volume: &str, file_label: &str) -> Result<Option<String>, LabelError> {
     let spec = spec_of(pod);
     let pod_options = spec.security_context.as_ref().and_then(|context| context.se_linux_options.as_ref());
     let regular =
@@ -201,19 +233,20 @@ fn volume_label(pod: &Pod, volume: &str, file_label: &str) -> Result<String, Lab
         }
         let own_options = context.as_ref().and_then(|context| context.se_linux_options.as_ref());
         if let Some(options) = own_options.or(pod_options) {
-            labels.insert(with_options(file_label, options).unwrap_or_default());
+            labels.insert(with_options(file_label, options));
         }
     }
     if labels.len() > 1 {
+        let labels = labels.into_iter().map(Option::unwrap_or_default).collect();
         return Err(LabelError::Mismatch { volume: volume.to_owned(), labels });
     }
+    let Some(label) = labels.pop_first().flatten() else { return Ok(None) };
 
     // The label is quoted in the mount options, so that no character may end the quotes.
-    let label = labels.pop_first().unwrap_or_default();
     if !label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.,:-".contains(&byte)) {
         return Err(LabelError::Invalid(label));
     }
-    Ok(label)
+    Ok(Some(label))
 }
 
 /// Applies a container's user and level to the policy's file label. Its role and type label only the process.

@@ -108,21 +108,25 @@ impl LocalVolumeTracker {
 
     /// Returns the volumes, and forgets those that were deleted. Does blocking I/O.
     pub(crate) fn existing(&self) -> Vec<TrackedVolume> {
-        // Work on a copy, so that the lock is not held during I/O.
-        let tracked: Vec<TrackedVolume> = self.volumes.lock().values().cloned().collect();
+        self.forget_deleted();
+        self.tracked()
+    }
 
-        let mut existing = Vec::with_capacity(tracked.len());
-        for volume in tracked {
+    /// Returns a copy of the volumes, so that the lock is not held during I/O.
+    fn tracked(&self) -> Vec<TrackedVolume> {
+        self.volumes.lock().values().cloned().collect()
+    }
+
+    /// Removes the volumes whose directories are gone, and their records. Does blocking I/O.
+    fn forget_deleted(&self) {
+        for volume in self.tracked() {
             let is_deleted = volume.path.metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound);
             if is_deleted {
                 self.volumes.lock().remove(&volume.name);
                 // A record that stays is read and removed again after the next start.
                 let _ = fs::remove_file(self.record_path(&volume));
-            } else {
-                existing.push(volume);
             }
         }
-        existing
     }
 
     /// Adds or updates a volume, unless it is on another disk. A full disk loses only the record.
@@ -142,7 +146,7 @@ impl LocalVolumeTracker {
         let is_new = self.volumes.lock().insert(volume.name.clone(), volume.clone()).is_none();
         if is_new {
             // Pruning here bounds the records on a node that never has disk pressure.
-            self.existing();
+            self.forget_deleted();
         }
 
         let path = self.record_path(volume);
@@ -220,15 +224,23 @@ impl LocalVolumeTracker {
 
         let mut pressure = self.pressure.subscribe();
         let noticed = pressure.wait_for(|pressure| matches!(pressure, VolumePressure::Present(_)));
-        let _is_noticed = tokio::time::timeout(timeout, noticed).await.is_ok();
+        if tokio::time::timeout(timeout, noticed).await.is_err() {
+            tracing::debug!("no local volume is reported to fill the disk, so images are not spared");
+        }
         self.shortage().is_some_and(|shortage| shortage.spares_images)
+    }
+
+    /// Waits until the eviction manager has checked the disk for the first time.
+    async fn wait_for_first_check(&self) {
+        let mut pressure = self.pressure.subscribe();
+        // The channel cannot close, because `self` is its sender.
+        let _ = pressure.wait_for(|pressure| !matches!(pressure, VolumePressure::Unknown)).await;
     }
 
     /// Fails if a new pod must not write to a volume. The mount is retried, so the pod waits. Rejecting it
     /// instead would make its controller create one failed pod after another.
     pub(super) async fn check_writable(&self, volume: &TrackedVolume) -> Result<()> {
-        let mut pressure = self.pressure.subscribe();
-        let _is_known = pressure.wait_for(|it| !matches!(it, VolumePressure::Unknown)).await.is_ok();
+        self.wait_for_first_check().await;
         let Some(shortage) = self.shortage() else { return Ok(()) };
 
         if let Some(stopped) = shortage.stopped.iter().find(|it| it.volume.name == volume.name) {
@@ -240,12 +252,15 @@ impl LocalVolumeTracker {
             return Ok(());
         }
 
-        // The successor of a pod with an ephemeral volume has a new claim.
+        // The successor of a pod with an ephemeral volume has a new claim, and would go on filling the disk. So
+        // new volumes, which are still empty, wait while any volume of their namespace is stopped.
         let Some(stopped) = shortage.stopped.iter().find(|it| it.volume.namespace == volume.namespace) else {
             return Ok(());
         };
         let path = volume.path.clone();
-        if blocking(move || Ok(path.read_dir().is_ok_and(|mut entries| entries.next().is_none()))).await? {
+        let is_new =
+            blocking(move || Ok(path.read_dir().is_ok_and(|mut entries| entries.next().is_none()))).await?;
+        if is_new {
             return Err(Error::Failed(format!("new volumes of this namespace wait. {}", stopped.message)));
         }
         Ok(())

@@ -82,9 +82,14 @@ fn staging_root(root: &Path) -> PathBuf {
 }
 
 impl CsiVolumeData {
-    pub(super) fn new(driver: &str, handle: &str, is_inline: bool) -> Self {
-        let volume_lifecycle_mode = is_inline.then(|| "Ephemeral".to_owned());
-        Self { driver_name: driver.to_owned(), volume_handle: handle.to_owned(), volume_lifecycle_mode }
+    /// Describes the volume of a PersistentVolume.
+    pub(super) fn persistent(driver: &str, handle: &str) -> Self {
+        Self { driver_name: driver.to_owned(), volume_handle: handle.to_owned(), volume_lifecycle_mode: None }
+    }
+
+    /// Describes a volume that is defined in a pod's spec.
+    pub(super) fn inline(driver: &str, handle: &str) -> Self {
+        Self { volume_lifecycle_mode: Some("Ephemeral".to_owned()), ..Self::persistent(driver, handle) }
     }
 
     /// Returns the volume's unique name, as used in the Node's `volumesInUse` and `volumesAttached`.
@@ -129,7 +134,8 @@ impl CsiVolumeData {
 
     fn read(dir: &Path) -> Result<Option<Self>> {
         let Some(CsiVolumeRecord { mut vol_data, .. }) = CsiVolumeRecord::read(dir)? else { return Ok(None) };
-        // Upstream's kubelet writes the default mode for pods, but not for staged volumes.
+        // Upstream's kubelet writes the default mode for pods, but not for staged volumes. It is dropped, so that
+        // both records of one volume compare equal.
         vol_data.volume_lifecycle_mode.take_if(|mode| mode == "Persistent");
         Ok(Some(vol_data))
     }
@@ -172,12 +178,13 @@ pub(super) fn publish_state(dir: &Path) -> Published {
 
 /// Updates the record in `dir`, and returns whether that changed it.
 pub(super) fn set_published(dir: &Path, state: Published) -> Result<bool> {
-    match CsiVolumeRecord::read(dir)? {
-        Some(record) if record.published.unwrap_or(Published::Possibly) != state => {
-            CsiVolumeRecord { published: Some(state), ..record }.write(dir).map(|()| true)
-        }
-        _ => Ok(false),
+    let Some(record) = CsiVolumeRecord::read(dir)? else { return Ok(false) };
+    if record.published.unwrap_or(Published::Possibly) == state {
+        return Ok(false);
     }
+
+    CsiVolumeRecord { published: Some(state), ..record }.write(dir)?;
+    Ok(true)
 }
 
 /// Lists a directory, and returns no entries if it does not exist.
@@ -248,7 +255,7 @@ mod tests {
     #[test]
     fn volume_recorded_by_upstream_kubelet_is_in_use() {
         let root = tempfile::tempdir().unwrap();
-        let ours = CsiVolumeData::new("disk.example.com", "1", false);
+        let ours = CsiVolumeData::persistent("disk.example.com", "1");
         let theirs = CsiVolumeData { volume_lifecycle_mode: Some("Persistent".to_owned()), ..ours.clone() };
         theirs.write(&root.path().join("pods/uid/volumes/kubernetes.io~csi/pv"), "").unwrap();
 
@@ -258,7 +265,7 @@ mod tests {
     #[test]
     fn volumes_in_use_include_published_and_staged() {
         let root = tempfile::tempdir().unwrap();
-        let vol_data = |handle: &str| CsiVolumeData::new("disk.example.com", handle, false);
+        let vol_data = |handle: &str| CsiVolumeData::persistent("disk.example.com", handle);
         assert_eq!(in_use(root.path()).unwrap(), [""; 0]);
         let pod_volume_dir = root.path().join("pods/uid/volumes/kubernetes.io~csi/data");
         vol_data("2").write(&pod_volume_dir, "").unwrap();

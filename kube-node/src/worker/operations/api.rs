@@ -1,5 +1,6 @@
 //! A pod worker's writes to the API server.
 
+use http::StatusCode;
 use k8s_openapi::api::core::v1::Pod;
 use kube::{
     Resource,
@@ -57,8 +58,9 @@ pub(super) async fn delete_pod(snapshot: &PodSnapshot) -> Result<()> {
 
     match snapshot.context.client.request_text(request).await {
         Ok(_) => Ok(()),
-        // A conflict means that the UID differs: another pod has taken the name.
-        Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
+        Err(kube::Error::Api(status)) if status.code == StatusCode::NOT_FOUND => Ok(()),
+        // The UID differs: another pod has taken the name.
+        Err(kube::Error::Api(status)) if status.code == StatusCode::CONFLICT => Ok(()),
         Err(error) => Err(Error::from(error)),
     }
 }

@@ -199,7 +199,7 @@ async fn pull_with_intent(
     image: &str,
     credentials: &[PullCredential],
 ) -> Result<ImageStatus, PullError> {
-    if credentials.iter().all(|credential| credential.fingerprints.is_empty()) {
+    if credentials.iter().all(PullCredential::is_node_wide) {
         return try_credentials(images, pulls, image, credentials).await;
     }
 
@@ -218,7 +218,7 @@ async fn try_credentials(
 ) -> Result<ImageStatus, PullError> {
     // Unlike upstream, an expired `docker login` on the node does not fail the pull of a public image.
     let mut attempts: Vec<Option<&PullCredential>> = credentials.iter().map(Some).collect();
-    if credentials.iter().all(|credential| credential.is_docker_login) {
+    if credentials.iter().all(PullCredential::is_docker_login) {
         attempts.push(None);
     }
 
@@ -228,7 +228,7 @@ async fn try_credentials(
             Ok(id) => {
                 // Some runtimes return a digest reference from a pull, but pull records are keyed by image ID.
                 let status = images.status(&id).await?.unwrap_or_default();
-                let fingerprints = credential.map_or_default(|credential| credential.fingerprints.as_slice());
+                let fingerprints = credential.map_or_default(PullCredential::fingerprints);
                 pulls.record_pulled(&status.id, fingerprints).await;
                 return Ok(ImageStatus { id, ..status });
             }

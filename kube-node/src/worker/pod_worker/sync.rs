@@ -336,15 +336,22 @@ fn termination_stage(
 ) -> PodTerminationStage {
     let is_terminating = desired != DesiredPodState::Run || input.is_terminal();
     let is_suspended = input.state.suspension.is_some();
-    // A CSI driver stops after the pods whose volumes it has to unmount. One that fails does not delay the shutdown.
-    let volumes = &input.state.volumes;
-    let is_releasing = is_suspended && !volumes.is_released() && volumes.retry_at.is_none();
+    let has_stopped = (is_terminating || is_suspended) && input.is_shut_down();
+    if !has_stopped {
+        return PodTerminationStage::Running;
+    }
 
-    if !(is_terminating || is_suspended) || !input.is_shut_down() || is_releasing {
-        PodTerminationStage::Running
-    } else if !is_terminating {
+    // In a node shutdown, a CSI driver stops after the pods whose volumes it has to unmount. So a pod counts as
+    // running until they are released, unless that has failed, which must not delay the shutdown.
+    let volumes = &input.state.volumes;
+    let has_release_failed = volumes.retry_at.is_some();
+    if is_suspended && !volumes.is_released() && !has_release_failed {
+        return PodTerminationStage::Running;
+    }
+
+    if !is_terminating {
         PodTerminationStage::Suspended { is_reported }
-    } else if is_reported && input.state.volumes.is_unmounted() {
+    } else if is_reported && volumes.is_unmounted() {
         PodTerminationStage::Settled
     } else {
         PodTerminationStage::Terminated

@@ -132,11 +132,17 @@ impl LocalVolumes {
     /// Fails if `losetup` fails.
     pub async fn detach_all(&self) -> Result<()> {
         for dir in self.folders.dirs() {
-            let Ok(mut entries) = tokio::fs::read_dir(dir).await else { continue };
-            while let Ok(Some(entry)) = entries.next_entry().await {
-                let is_file = entry.file_type().await.is_ok_and(|kind| kind.is_file());
-                if is_file && VolumeFolders::is_volume(&entry.path()).await? {
-                    image::detach(&entry.path()).await?;
+            let mut files = Vec::new();
+            if let Err(error) = list_files(dir, &mut files).await
+                && error.kind() != ErrorKind::NotFound
+            {
+                let dir = dir.display();
+                tracing::warn!(%dir, %error, "failed to list local volumes, so their loop devices may stay attached");
+            }
+
+            for file in files {
+                if VolumeFolders::is_volume(&file).await? {
+                    image::detach(&file).await?;
                 }
             }
         }
@@ -156,6 +162,7 @@ impl LocalVolumes {
     async fn find(&self, name: &str) -> Result<LocalVolumeBacking> {
         let missing = Error::not_found("volume", name);
         let path = match self.locate(name).await {
+            // No volume can have a name that is not a valid file name.
             Err(Error::Invalid(_)) => return Err(missing),
             path => path?,
         };
@@ -167,6 +174,17 @@ impl LocalVolumes {
         })
         .await
     }
+}
+
+/// Adds the regular files in `dir` to `files`, which keeps those that were found before an error.
+async fn list_files(dir: &Path, files: &mut Vec<PathBuf>) -> std::io::Result<()> {
+    let mut entries = tokio::fs::read_dir(dir).await?;
+    while let Some(entry) = entries.next_entry().await? {
+        if entry.file_type().await.is_ok_and(|kind| kind.is_file()) {
+            files.push(entry.path());
+        }
+    }
+    Ok(())
 }
 
 /// The kind of volume that a create request asks for.

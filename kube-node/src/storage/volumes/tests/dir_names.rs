@@ -71,7 +71,7 @@ async fn pod_of_earlier_release_keeps_its_paths_and_is_cleaned_up() {
     let dirs = PodDirs::new(&node.root(), "uid-p");
     let disk = local_claim(&node, &[]);
     node.csi_claim("one", "v1");
-    CsiVolumeData::new("fake.example", "v1", false).write(&dirs.volume("csi", "a"), "").unwrap();
+    CsiVolumeData::persistent("fake.example", "v1").write(&dirs.volume("csi", "a"), "").unwrap();
     fs::create_dir_all(dirs.volume("local-volume", "")).unwrap();
     symlink(&disk, dirs.volume("local-volume", "b")).unwrap();
     let volumes = node.volumes(vec![driver.clone()]);

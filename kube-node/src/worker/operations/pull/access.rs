@@ -33,7 +33,7 @@ pub(super) async fn is_allowed(snapshot: &PodSnapshot, name: &str, image: &Image
     let credentials = credential::for_image(snapshot, name).await.found;
     credentials
         .iter()
-        .flat_map(|credential| &credential.fingerprints)
+        .flat_map(|credential| credential.fingerprints())
         .any(|fingerprint| record.fingerprints.contains(fingerprint))
 }
 

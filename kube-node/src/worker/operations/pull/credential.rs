@@ -15,17 +15,40 @@ use crate::{
 };
 
 /// One credential with which an image can be pulled.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub(super) struct PullCredential {
     pub(super) auth: RegistryAuth,
-    /// The fingerprints that identify the credential in the records of which credentials pulled an image.
-    /// Empty for a node-wide credential, which every pod may use.
-    pub(super) fingerprints: Vec<CredentialFingerprint>,
-    /// Whether the credential is from the node's Docker configuration, where it may be a forgotten login.
-    pub(super) is_docker_login: bool,
+    source: CredentialSource,
+}
+
+#[derive(Debug, Clone)]
+enum CredentialSource {
+    /// The pod's own pull Secret or ServiceAccount, which these fingerprints identify.
+    Pod(Vec<CredentialFingerprint>),
+    /// A provider plugin that got no ServiceAccount token, and so answers the same for every pod.
+    NodePlugin,
+    /// The node's Docker configuration, where the credential may be a forgotten login.
+    DockerLogin,
 }
 
 impl PullCredential {
+    /// Returns whether every pod on the node may use the credential.
+    pub(super) fn is_node_wide(&self) -> bool {
+        !matches!(self.source, CredentialSource::Pod(_))
+    }
+
+    pub(super) fn is_docker_login(&self) -> bool {
+        matches!(self.source, CredentialSource::DockerLogin)
+    }
+
+    /// Returns the fingerprints under which a pull with this credential is recorded. A node-wide one has none.
+    pub(super) fn fingerprints(&self) -> &[CredentialFingerprint] {
+        match &self.source {
+            CredentialSource::Pod(fingerprints) => fingerprints,
+            CredentialSource::NodePlugin | CredentialSource::DockerLogin => &[],
+        }
+    }
+
     /// Creates a credential from an image pull Secret. A copy of the Secret matches by content hash, and the
     /// Secret itself matches by UID even after its password is rotated.
     pub(super) fn from_secret(auth: RegistryAuth, secret: &Secret) -> Self {
@@ -38,21 +61,21 @@ impl PullCredential {
             fingerprints.push(format!("secret:{uid}"));
         }
         fingerprints.push(format!("sha256:{digest}"));
-        Self { auth, fingerprints, is_docker_login: false }
+        Self { auth, source: CredentialSource::Pod(fingerprints) }
     }
 
     /// Creates a credential from a provider plugin. `account` is the UID of the ServiceAccount whose token
     /// the plugin received, if any.
     pub(super) fn from_plugin(auth: RegistryAuth, account: Option<&str>) -> Self {
-        let fingerprints = match account {
-            Some(uid) => vec![format!("serviceaccount:{uid}")],
-            None => Vec::new(),
+        let source = match account {
+            Some(uid) => CredentialSource::Pod(vec![format!("serviceaccount:{uid}")]),
+            None => CredentialSource::NodePlugin,
         };
-        Self { auth, fingerprints, is_docker_login: false }
+        Self { auth, source }
     }
 
     pub(super) fn from_docker_config(auth: RegistryAuth) -> Self {
-        Self { auth, fingerprints: Vec::new(), is_docker_login: true }
+        Self { auth, source: CredentialSource::DockerLogin }
     }
 }
 

@@ -128,20 +128,31 @@ fn normalize_pattern(pattern: &str) -> String {
 
 /// Returns whether a normalized registry pattern matches an image.
 fn pattern_matches(pattern: &str, image: &str) -> bool {
-    let (pattern_registry, pattern_path) = pattern.split_once('/').unwrap_or((pattern, ""));
-    let (image_registry, image_path) = image.split_once('/').unwrap_or((image, ""));
-    let (pattern_host, pattern_port) = host_and_port(pattern_registry);
-    let (image_host, image_port) = host_and_port(image_registry);
-
-    pattern_port == image_port
-        && host_matches(pattern_host, image_host)
-        && path_matches(pattern_path, image_path)
+    let pattern = RegistryAddress::parse(pattern);
+    let image = RegistryAddress::parse(image);
+    pattern.port == image.port
+        && host_matches(pattern.host, image.host)
+        && path_matches(pattern.path, image.path)
 }
 
-fn host_and_port(authority: &str) -> (&str, &str) {
-    match authority.rsplit_once(':') {
-        Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => (host, port),
-        _ => (authority, ""),
+/// The parts of a registry pattern or an image name: `HOST[:PORT][/PATH]`.
+struct RegistryAddress<'a> {
+    host: &'a str,
+    port: Option<&'a str>,
+    path: &'a str,
+}
+
+impl<'a> RegistryAddress<'a> {
+    fn parse(text: &'a str) -> Self {
+        let (authority, path) = text.split_once('/').unwrap_or((text, ""));
+
+        // The last colon may also be part of an IPv6 address.
+        if let Some((host, port)) = authority.rsplit_once(':')
+            && port.bytes().all(|byte| byte.is_ascii_digit())
+        {
+            return Self { host, port: Some(port).filter(|port| !port.is_empty()), path };
+        }
+        Self { host: authority, port: None, path }
     }
 }
 

@@ -52,26 +52,14 @@ async fn query_plugin(
     plugin: &CredentialProviderPlugin,
     image: &str,
 ) -> Result<Vec<PullCredential>> {
-    let mut account = None;
-    if let Some(attributes) = plugin.token_attributes() {
-        let account_name = spec_of(&snapshot.pod).service_account_name.clone().unwrap_or_default();
-        if !account_name.is_empty() {
-            account = service_account_with_token(snapshot, &account_name, attributes).await?;
-            if account.is_none() {
-                tracing::debug!(
-                    plugin = plugin.name(),
-                    "skipping a credential provider plugin: the ServiceAccount lacks a required annotation"
-                );
-                return Ok(Vec::new());
-            }
-        } else if attributes.require_service_account {
-            tracing::debug!(
-                plugin = plugin.name(),
-                "skipping a credential provider plugin: the pod has no ServiceAccount"
-            );
+    let account = match identity_for(snapshot, plugin).await? {
+        PluginIdentity::Node => None,
+        PluginIdentity::ServiceAccount(account) => Some(account),
+        PluginIdentity::Ineligible { reason } => {
+            tracing::debug!(plugin = plugin.name(), "skipping a credential provider plugin: {reason}");
             return Ok(Vec::new());
         }
-    }
+    };
 
     let entries = plugin
         .provide(repository(image), account.as_ref())
@@ -82,17 +70,40 @@ async fn query_plugin(
     Ok(auths.into_iter().map(|auth| PullCredential::from_plugin(auth, account_uid)).collect())
 }
 
-/// Returns the pod's ServiceAccount with a token bound to the pod, or `None` if it lacks a required annotation.
-async fn service_account_with_token(
+/// The identity for which a plugin is asked for credentials.
+enum PluginIdentity {
+    /// The plugin gets no token, so its credentials are the node's.
+    Node,
+    /// The pod's ServiceAccount, with a token that is bound to the pod.
+    ServiceAccount(ServiceAccountInfo),
+    /// The pod does not meet the plugin's `tokenAttributes`, so the plugin is skipped.
+    Ineligible { reason: &'static str },
+}
+
+async fn identity_for(snapshot: &PodSnapshot, plugin: &CredentialProviderPlugin) -> Result<PluginIdentity> {
+    let Some(attributes) = plugin.token_attributes() else { return Ok(PluginIdentity::Node) };
+
+    let account_name = spec_of(&snapshot.pod).service_account_name.clone().filter(|name| !name.is_empty());
+    match account_name {
+        Some(name) => service_account_identity(snapshot, &name, attributes).await,
+        None if attributes.require_service_account => {
+            Ok(PluginIdentity::Ineligible { reason: "the pod has no ServiceAccount" })
+        }
+        None => Ok(PluginIdentity::Node),
+    }
+}
+
+/// Reads the pod's ServiceAccount, and requests a token for it if it has the required annotations.
+async fn service_account_identity(
     snapshot: &PodSnapshot,
     name: &str,
     attributes: &TokenAttributes,
-) -> Result<Option<ServiceAccountInfo>> {
+) -> Result<PluginIdentity> {
     let pod = pod_ref(&snapshot.pod);
     let api: Api<ServiceAccount> = Api::namespaced(snapshot.context.client.clone(), &pod.namespace);
     let metadata = api.get(name).await?.metadata;
     let Some(annotations) = select_annotations(metadata.annotations.unwrap_or_default(), attributes) else {
-        return Ok(None);
+        return Ok(PluginIdentity::Ineligible { reason: "the ServiceAccount lacks a required annotation" });
     };
 
     let request = token_request(pod, attributes);
@@ -101,7 +112,7 @@ async fn service_account_with_token(
     let Some(status) = response.status else {
         return Err(Error::Failed("the API server returned no token".to_owned()));
     };
-    Ok(Some(ServiceAccountInfo {
+    Ok(PluginIdentity::ServiceAccount(ServiceAccountInfo {
         uid: metadata.uid.unwrap_or_default(),
         token: status.token.value(),
         annotations,
