@@ -11,6 +11,9 @@ use crate::framework::{Cycle, MAX_NODE_SCORE, NodeScore, Plugin, PluginArgs, Res
 use crate::plugins::args::{decode, errors_to_result};
 use crate::snapshot::{NodeId, Snapshot};
 
+/// The Kubernetes minor version from which the score is the change in a node's balance, not the balance itself.
+const SCORES_IMPROVEMENT_SINCE: u32 = 36;
+
 /// Prefers nodes whose utilization the pod makes more balanced across resources. Before 1.36, prefers those that
 /// are most balanced with the pod.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -121,7 +124,7 @@ impl NodeScore for BalancedAllocationScorer<'_> {
         for (node, score) in nodes.iter().zip(scores) {
             let view = self.snapshot.view(*node);
             *score = balance(self.resources.iter().map(|resource| resource.usage_on(view, view.requested())));
-            if self.snapshot.is_at_least(36) {
+            if self.snapshot.is_at_least(SCORES_IMPROVEMENT_SINCE) {
                 let before = balance(self.resources.iter().map(|resource| {
                     let with_pod = resource.usage_on(view, view.requested());
                     Usage { requested: with_pod.requested - resource.pod_request(), ..with_pod }

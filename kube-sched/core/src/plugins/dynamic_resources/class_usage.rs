@@ -10,7 +10,16 @@ use crate::snapshot::{Device, DeviceNodeAccess, Devices, Snapshot, class_spec};
 /// The CEL cost that scoring one resource may take in one scheduling attempt, across all nodes.
 const BUDGET: u64 = 20 * MAX_SELECTOR_COST;
 
+/// The number of a class's devices on one node.
+pub(crate) struct DeviceCounts {
+    pub(crate) total: i64,
+    pub(crate) allocated: i64,
+}
+
 /// The devices of the DeviceClass that provides an extended resource.
+///
+/// Selector errors are dropped here, because a score cannot fail: the resource is then scored by what the node
+/// advertises. The `DynamicResources` filter evaluates the same selectors, and reports the errors that it meets.
 pub(crate) struct ClassDevices<'a> {
     devices: &'a Devices,
     selectors: Vec<Arc<dyn DeviceSelector>>,
@@ -27,9 +36,8 @@ impl<'a> ClassDevices<'a> {
         Some(Self { devices, selectors: selectors.collect::<Option<_>>()?, budget: Cell::new(BUDGET) })
     }
 
-    /// Returns how many of the devices a node can access, and how many of those are allocated. Returns `None` if a
-    /// selector fails.
-    pub(crate) fn count_on(&self, node: &NodeInfo) -> Option<(i64, i64)> {
+    /// Counts the devices that a node can access. Returns `None` if a selector fails or the budget is spent.
+    pub(crate) fn count_on(&self, node: &NodeInfo) -> Option<DeviceCounts> {
         let mut total = 0;
         let mut allocated = 0;
         for (id, pool) in self.devices.pools_for(&node.name) {
@@ -50,9 +58,10 @@ impl<'a> ClassDevices<'a> {
                 }
             }
         }
-        Some((total, allocated))
+        Some(DeviceCounts { total, allocated })
     }
 
+    /// Returns whether a device belongs to the class, or `None` if a selector cannot be evaluated.
     fn selects(&self, device: &Device) -> Option<bool> {
         for selector in &self.selectors {
             let mut budget = self.budget.get();

@@ -30,6 +30,14 @@ pub(super) struct PodResourceClaims<'a> {
     extended_budget: u64,
 }
 
+/// The outcome of a search for devices on one node.
+enum Search<T> {
+    /// All claims are allocated already, and the node needs none for extended resources.
+    NothingToAllocate,
+    /// The allocator has run, with this result.
+    Done(T),
+}
+
 impl<'a> PodResourceClaims<'a> {
     /// Prepares the pod's ResourceClaims for filtering nodes; returns `None` if the pod needs no devices.
     pub(super) fn for_pod(
@@ -57,8 +65,8 @@ impl<'a> PodResourceClaims<'a> {
     fn check_node(&mut self, node: &NodeInfo) -> Result<(), Status> {
         let extended = ExtendedResourceClaim::for_node(self.snapshot, self.pod, node);
         match self.search(extended.as_ref(), |allocator| allocator.fits(node))? {
-            Some(false) => Err(Status::unresolvable(Reason::device(CANNOT_ALLOCATE))),
-            _ => self.check_accessible(node),
+            Search::Done(false) => Err(Status::unresolvable(Reason::device(CANNOT_ALLOCATE))),
+            Search::Done(true) | Search::NothingToAllocate => self.check_accessible(node),
         }
     }
 
@@ -69,22 +77,25 @@ impl<'a> PodResourceClaims<'a> {
         extended: Option<&ExtendedResourceClaim>,
     ) -> Result<Vec<AllocationResult>, Status> {
         let allocations = match self.search(extended, |allocator| allocator.allocate(node))? {
-            Some(Some(allocations)) => allocations,
-            Some(None) => return Err(Status::unresolvable(Reason::device(CANNOT_ALLOCATE))),
-            None => Vec::new(),
+            Search::Done(Some(allocations)) => allocations,
+            Search::Done(None) => return Err(Status::unresolvable(Reason::device(CANNOT_ALLOCATE))),
+            Search::NothingToAllocate => Vec::new(),
         };
         self.check_accessible(node)?;
         Ok(allocations)
     }
 
-    /// Runs an allocator for the unallocated claims and `extended`; returns `None` if there is nothing to allocate.
+    /// Runs an allocator for the unallocated claims and `extended`.
     fn search<T>(
         &mut self,
         extended: Option<&ExtendedResourceClaim>,
         run: impl FnOnce(&mut Allocator<'_>) -> Result<T, AllocationError>,
-    ) -> Result<Option<T>, Status> {
+    ) -> Result<Search<T>, Status> {
         let Some(extended) = extended else {
-            return self.allocator.as_mut().map(run).transpose().map_err(failure_status);
+            return match &mut self.allocator {
+                Some(allocator) => run(allocator).map(Search::Done).map_err(failure_status),
+                None => Ok(Search::NothingToAllocate),
+            };
         };
 
         // The claim for extended resources differs from node to node, so it needs an allocator of its own.
@@ -96,7 +107,7 @@ impl<'a> PodResourceClaims<'a> {
                 .map_err(failure_status)?;
         let found = run(&mut allocator);
         self.extended_budget = allocator.budget();
-        found.map(Some).map_err(failure_status)
+        found.map(Search::Done).map_err(failure_status)
     }
 
     fn check_accessible(&self, node: &NodeInfo) -> Result<(), Status> {

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use k8s_openapi::api::resource::v1::ResourceClaim;
+use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceClaimConsumerReference};
 use kube::Client;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::Instant;
 
 use super::{DynamicResources, claims, conditions};
@@ -62,9 +62,10 @@ async fn bind_claims(
 
 /// Creates the claim for the pod's extended resources, and returns its plan with the stored object.
 async fn create_claim(client: &Client, planned: &PlannedClaim, pod: &PodInfo) -> Result<PlannedClaim, Error> {
-    let mut claim = json!(&*planned.claim);
-    claim["metadata"]["finalizers"] = json!([FINALIZER]);
-    let created = UntypedApi::device_claims(client, pod.namespace()).create(&claim).await;
+    let mut claim = ResourceClaim::clone(&planned.claim);
+    claim.metadata.finalizers = Some(vec![FINALIZER.to_owned()]);
+    let body = json!(claim);
+    let created = UntypedApi::device_claims(client, pod.namespace()).create(&body).await;
     let created = created
         .and_then(|text| decode(&text))
         .map_err(|error| Error::from_api(&claim_key(&planned.claim), error))?;
@@ -77,9 +78,9 @@ async fn bind_claim(client: &Client, planned: &PlannedClaim, pod: &PodInfo) -> R
     let name = key.rsplit('/').next().unwrap_or_default();
     let claims = UntypedApi::device_claims(client, pod.namespace());
     let mut claim = (*planned.claim).clone();
-    for attempt in 1..=MAX_ATTEMPTS {
+    for _ in 1..MAX_ATTEMPTS {
         match patch_claim(&claims, &claim, planned, pod).await {
-            Err(Error::Conflict(_)) if attempt < MAX_ATTEMPTS => {}
+            Err(Error::Conflict(_)) => {}
             outcome => return outcome,
         }
 
@@ -89,7 +90,9 @@ async fn bind_claim(client: &Client, planned: &PlannedClaim, pod: &PodInfo) -> R
             return Err(Error::Gone(key.to_string()));
         }
     }
-    Ok(())
+
+    // A conflict in the last attempt is the caller's error.
+    patch_claim(&claims, &claim, planned, pod).await
 }
 
 /// Makes one attempt to update the claim. Fails with a conflict if its resourceVersion has changed.
@@ -144,9 +147,14 @@ async fn patch_claim(
 }
 
 /// Returns the claim's `reservedFor` entries with the pod appended.
-fn reserved_for_with_pod(claim: &ResourceClaim, pod: &PodInfo) -> Vec<Value> {
-    let reserved =
-        claim.status.as_ref().and_then(|status| status.reserved_for.as_deref()).unwrap_or_default();
-    let ours = json!({"resource": "pods", "name": pod.name(), "uid": &*pod.uid});
-    reserved.iter().map(|consumer| json!(consumer)).chain([ours]).collect()
+fn reserved_for_with_pod(claim: &ResourceClaim, pod: &PodInfo) -> Vec<ResourceClaimConsumerReference> {
+    let mut reserved =
+        claim.status.as_ref().and_then(|status| status.reserved_for.clone()).unwrap_or_default();
+    reserved.push(ResourceClaimConsumerReference {
+        api_group: None,
+        resource: "pods".to_owned(),
+        name: pod.name().to_owned(),
+        uid: pod.uid.to_string(),
+    });
+    reserved
 }

@@ -38,6 +38,8 @@ impl Filter for NodeResourcesFit {
 
 impl NodeFilter for ResourceFitFilter<'_> {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
+        // This runs for every node, so it stops at the first shortage and builds no reasons. `rejection_status`
+        // repeats the comparisons to list all of them.
         let total = node.allocatable();
         let used = node.requested();
         let base_fits = fits(1, total.pods, used.pods)

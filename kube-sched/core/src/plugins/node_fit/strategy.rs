@@ -76,11 +76,12 @@ impl ScoringStrategy {
                 weights += weight;
             }
         }
-        match weights {
-            0 => 0,
-            _ if shaped => (sum as f64 / weights as f64).round() as i64,
-            _ => sum / weights,
+        if weights == 0 {
+            return 0;
         }
+
+        // `RequestedToCapacityRatio` rounds its mean, whereas the other strategies truncate it.
+        if shaped { (sum as f64 / weights as f64).round() as i64 } else { sum / weights }
     }
 }
 
@@ -159,7 +160,7 @@ impl<'a> ScoredResource<'a> {
                     && let Some(devices) = devices
                     && let Some(counts) = node.info().and_then(|node| devices.count_on(node))
                 {
-                    counts
+                    (counts.total, counts.allocated)
                 } else {
                     (advertised, used)
                 }

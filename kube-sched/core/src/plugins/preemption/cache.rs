@@ -1,8 +1,8 @@
 //! A per-node cache of preemption dry-run results.
 
 use super::candidate::PreemptionCandidate;
-use super::dry_run::PreemptionDryRun;
-use crate::framework::Status;
+use super::dry_run::{NodeEvaluation, PreemptionDryRun};
+use crate::framework::{ResultDependencies, Status};
 use crate::snapshot::{NodeId, Snapshot};
 
 /// The result of a preemption dry run on one node.
@@ -49,8 +49,11 @@ impl DryRunCache {
             *entry = None;
         }
         let entry = entry.get_or_insert_with(|| {
-            let (outcome, depends_on_node_alone) = run.evaluate(node);
-            CachedDryRun { stamp: if depends_on_node_alone { stamp } else { None }, outcome }
+            let NodeEvaluation { outcome, dependencies } = run.evaluate(node);
+            match dependencies {
+                ResultDependencies::Node => CachedDryRun { stamp, outcome },
+                ResultDependencies::Cluster => CachedDryRun { stamp: None, outcome },
+            }
         });
         &entry.outcome
     }

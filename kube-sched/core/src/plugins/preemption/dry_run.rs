@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::candidate::{PreemptionCandidate, importance_key};
-use crate::framework::{Cycle, ObserverHandle, Profile, Status};
+use crate::framework::{Cycle, ObserverHandle, Profile, ResultDependencies, Status};
 use crate::pod::PodInfo;
 use crate::schedule::CompiledFilters;
 use crate::snapshot::{DryRunUpdateScope, NodeId, Snapshot};
@@ -17,14 +17,27 @@ pub(super) struct PreemptionDryRun<'a> {
     /// except the node that is passed to them.
     filters: CompiledFilters<'a>,
     fork: Snapshot,
-    /// Whether the last node's result depended on cluster state beyond that node.
-    used_cluster_state: bool,
+    /// The inputs that the filters have read so far for the node that is being evaluated.
+    dependencies: ResultDependencies,
+}
+
+/// The result of the dry run on one node.
+pub(super) struct NodeEvaluation {
+    pub(super) outcome: Result<PreemptionCandidate, Status>,
+    /// Only an outcome that depends on the node alone can be cached.
+    pub(super) dependencies: ResultDependencies,
 }
 
 impl<'a> PreemptionDryRun<'a> {
     pub(super) fn new(cycle: &Cycle<'a>, profile: &'a Profile) -> Self {
         let filters = CompiledFilters::compile(cycle, profile, &mut ObserverHandle::new(&mut ()));
-        Self { cycle: *cycle, profile, filters, fork: cycle.snapshot.fork(), used_cluster_state: false }
+        Self {
+            cycle: *cycle,
+            profile,
+            filters,
+            fork: cycle.snapshot.fork(),
+            dependencies: ResultDependencies::Node,
+        }
     }
 
     /// Returns the node's generation, under which its dry-run result is cached, or `None` if the result
@@ -37,11 +50,15 @@ impl<'a> PreemptionDryRun<'a> {
         Some(snapshot.view(node).stamp())
     }
 
-    /// Runs the preemption dry run on a node. Also returns whether the result depends only on that node.
-    pub(super) fn evaluate(&mut self, node: NodeId) -> (Result<PreemptionCandidate, Status>, bool) {
-        self.used_cluster_state = self.filters.has_cluster_wide();
+    /// Runs the preemption dry run on a node.
+    pub(super) fn evaluate(&mut self, node: NodeId) -> NodeEvaluation {
+        self.dependencies = if self.filters.has_cluster_wide() {
+            ResultDependencies::Cluster
+        } else {
+            ResultDependencies::Node
+        };
         let outcome = self.select_victims(node);
-        (outcome, !self.used_cluster_state)
+        NodeEvaluation { outcome, dependencies: self.dependencies }
     }
 
     /// Returns whether removing a victim from the node must update only that node, or also the cluster-wide
@@ -139,7 +156,10 @@ impl<'a> PreemptionDryRun<'a> {
         let Some(fork) = self.fork.with_nominated(pod, view) else { return Ok(()) };
         let cycle = Cycle { snapshot: &fork, pod };
         let mut filters = CompiledFilters::compile(&cycle, self.profile, observer);
-        self.used_cluster_state |= filters.has_cluster_wide();
+        // A nominated pod can bring in a cluster-wide filter that the pod alone does not need.
+        if filters.has_cluster_wide() {
+            self.dependencies = ResultDependencies::Cluster;
+        }
         filters.check(fork.view(node), observer).map_err(|(_, status)| status)
     }
 }

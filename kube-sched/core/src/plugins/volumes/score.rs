@@ -12,6 +12,9 @@ use crate::resources::value;
 use crate::selector::labels_match;
 use crate::snapshot::{NodeId, NodeView, Snapshot};
 
+/// The Kubernetes minor version from which `StorageCapacityScoring` is enabled.
+const CAPACITY_SCORING_SINCE: u32 = 37;
+
 struct StorageCapacityScorer<'a> {
     snapshot: &'a Snapshot,
     claims: PodVolumeClaims<'a>,
@@ -26,6 +29,7 @@ struct ClassUsage {
 }
 
 impl ClassUsage {
+    /// Returns the utilization. A class without capacity counts as full.
     fn percent(&self) -> i64 {
         let percent = (self.requested * 100).checked_div(self.capacity).unwrap_or(100);
         percent.clamp(0, 100) as i64
@@ -34,7 +38,7 @@ impl ClassUsage {
 
 impl Score for VolumeBinding {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>, _: &[NodeId]) -> Option<Box<dyn NodeScore + 'a>> {
-        if !cycle.snapshot.is_at_least(37) {
+        if !cycle.snapshot.is_at_least(CAPACITY_SCORING_SINCE) {
             return None;
         }
         let claims =
@@ -53,7 +57,7 @@ impl NodeScore for StorageCapacityScorer<'_> {
 
 impl StorageCapacityScorer<'_> {
     /// Returns the mean score over StorageClasses. Static PV bindings are scored if there are any, and
-    /// dynamic provisioning otherwise.
+    /// dynamic provisioning otherwise. Returns `None` if the PVCs do not fit the node, which the filter reports.
     fn score_node(&self, node: NodeView<'_>) -> Option<i64> {
         let plan = self.claims.plan(node).ok()?;
         let mut classes = BTreeMap::<&str, ClassUsage>::new();

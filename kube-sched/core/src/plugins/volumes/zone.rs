@@ -52,22 +52,26 @@ impl PreFilter for VolumeZone {
     fn pre_filter(&self, cycle: &Cycle<'_>) -> Result<FeasibleNodes, Status> {
         let storage = cycle.snapshot.storage();
         for claim in claims(cycle.snapshot, cycle.pod) {
-            match claim.volume.as_deref() {
-                Some(volume) if storage.volume(volume).is_none() => {
+            if let Some(volume) = claim.volume.as_deref() {
+                if storage.volume(volume).is_none() {
                     return Err(unresolvable(format!("persistentvolume {volume:?} not found")));
                 }
-                None if claim.class.is_empty() && !is_delayed_binding(storage, claim) => {
-                    return Err(unresolvable("PersistentVolumeClaim had no pv name and storageClass name"));
-                }
-                _ => {}
+            } else if claim.class.is_empty() && !is_delayed_binding(storage, claim) {
+                return Err(unresolvable("PersistentVolumeClaim had no pv name and storageClass name"));
             }
         }
         Ok(FeasibleNodes::All)
     }
 }
 
-/// Filters nodes by PV topology. Each entry is a label of one PV, and the values that it allows.
-struct VolumeZoneFilter<'a>(Vec<(TopologyLabel, Vec<&'a str>)>);
+/// Filters nodes by the topology labels of the pod's PVs.
+struct VolumeZoneFilter<'a>(Vec<VolumeTopology<'a>>);
+
+/// A topology label of one PV, and the values that it allows.
+struct VolumeTopology<'a> {
+    label: TopologyLabel,
+    allowed: Vec<&'a str>,
+}
 
 impl Filter for VolumeZone {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
@@ -79,7 +83,7 @@ impl Filter for VolumeZone {
             for label in TOPOLOGY_LABELS {
                 // A multi-zone PV lists its zones separated by `__`.
                 if let Some(value) = label.value_in(labels) {
-                    zones.push((label, value.split("__").collect()));
+                    zones.push(VolumeTopology { label, allowed: value.split("__").collect() });
                 }
             }
         }
@@ -99,7 +103,7 @@ impl NodeFilter for VolumeZoneFilter<'_> {
             return Ok(());
         }
 
-        for (label, allowed) in &self.0 {
+        for VolumeTopology { label, allowed } in &self.0 {
             if !label.value_in(&info.labels).is_some_and(|value| allowed.contains(&value)) {
                 return Err(unresolvable(REASON_ZONE_CONFLICT));
             }

@@ -127,7 +127,9 @@ fn amounts(device: &Device, request: &RequestAlternative<'_>) -> Option<Vec<i128
 /// Returns a claim's bit in the bitmask of the claims that hold a device. A pod has fewer than 64 claims; any
 /// beyond would share the last bit, which is merely stricter than necessary.
 fn claim_bit(claim: usize) -> u64 {
-    1 << claim.min(63)
+    const LAST_BIT: usize = u64::BITS as usize - 1;
+
+    1 << claim.min(LAST_BIT)
 }
 
 /// Returns the slice's devices that are accessible from the node; `None` if the slice does not apply to the node.
@@ -136,10 +138,13 @@ fn accessible_devices<'a>(
     features: DeviceFeatures,
     node: &NodeInfo,
 ) -> Option<Vec<&'a Device>> {
-    if slice.reachable.is_reachable_from(node) && slice.reachable != DeviceNodeAccess::PerDevice {
+    if slice.reachable.is_reachable_from(node) {
         return Some(slice.devices.iter().collect());
     }
-    if slice.reachable != DeviceNodeAccess::PerDevice || !features.partitionable_devices {
+
+    // Devices that select their nodes individually are part of `DRAPartitionableDevices`.
+    let selects_per_device = slice.reachable == DeviceNodeAccess::PerDevice && features.partitionable_devices;
+    if !selects_per_device {
         return None;
     }
 
