@@ -50,12 +50,17 @@ pub(crate) struct BootstrapOptions {
     pub(crate) endpoints: EndpointReconciler,
 }
 
+/// The components that are started together with their default objects.
+pub(crate) struct BootstrappedComponents {
+    /// The advertiser, unless this server does not list itself in the `kubernetes` Service's endpoints.
+    pub(crate) advertiser: Option<Arc<EndpointAdvertiser>>,
+    /// API Priority and Fairness, if [`BootstrapOptions::create_flow_control_defaults`] is set.
+    pub(crate) flow: Option<FlowController>,
+}
+
 /// Creates the missing default objects and restores the allocators' state, skipping resources that are not
 /// served. Independent steps run concurrently, because every store write waits for the disk.
-pub(crate) async fn run(
-    registry: &Registry,
-    options: BootstrapOptions,
-) -> Result<(Option<Arc<EndpointAdvertiser>>, Option<FlowController>)> {
+pub(crate) async fn run(registry: &Registry, options: BootstrapOptions) -> Result<BootstrappedComponents> {
     let namespaces = SystemNamespaceInitializer::default();
     let roles = async {
         if options.create_rbac_defaults { roles::reconcile(registry, &namespaces).await } else { Ok(()) }
@@ -82,7 +87,7 @@ pub(crate) async fn run(
         timed_phase("token tracking", ensure_token_tracking(registry, &namespaces)),
         timed_phase("priority classes", ensure_priority_classes(registry)),
     )?;
-    Ok((advertiser, flow))
+    Ok(BootstrappedComponents { advertiser, flow })
 }
 
 /// Runs a startup phase and logs its duration.
@@ -158,7 +163,10 @@ async fn ensure_service_cidr(registry: &Registry) -> Result<()> {
         "metadata": {"name": "kubernetes"},
         "spec": {"cidrs": cidrs},
     });
-    let Ok(subject) = subject(registry, "servicecidrs", "", &service_cidr) else { return Ok(()) };
+    let Ok(subject) = subject(registry, "servicecidrs", "", &service_cidr) else {
+        tracing::debug!("skipping the default ServiceCIDR, because its resource is not served");
+        return Ok(());
+    };
     if exists(registry, &subject).await? {
         create_or_update(registry, &subject, |current| with_second_family(current, &service_cidr)).await?;
         return Ok(());

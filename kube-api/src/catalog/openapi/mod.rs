@@ -194,6 +194,8 @@ impl GroupVersionSpec {
                     hasher.update(&kind.schema.name);
                     hasher.update(published);
                 } else if kind.schema.line.is_none() {
+                    // Only embedded definitions have a line in the descriptions file. The versions above
+                    // identify those, and any other definition must be hashed itself.
                     hasher.update(format!("{:?}", kind.schema.get()));
                 }
             }

@@ -28,10 +28,15 @@ struct OpenApiOperation {
     method: &'static str,
     action: Action,
     parameters: &'static [QueryParameter],
-    /// The media types and the definition name of the request body.
-    body: Option<(&'static [&'static str], String)>,
+    body: Option<RequestBody>,
     /// The definition name of the response body, or `None` for plain text.
     response_schema: Option<String>,
+}
+
+struct RequestBody {
+    media_types: &'static [&'static str],
+    /// The name of the body's schema definition.
+    definition: String,
 }
 
 /// What an operation does to its resource.
@@ -130,9 +135,12 @@ pub(super) fn paths(spec_version: OpenApiVersion, kind: &Kind) -> Vec<(String, V
     let scope = if kind.is_namespaced() { "/namespaces/{namespace}" } else { "" };
     let collection = format!("{root}{scope}/{}", kind.plural);
     let mut paths = vec![path_item(spec_version, kind, &collection, collection_operations(kind))];
+
+    // A kind such as TokenReview is only ever posted to its collection, so it has no objects to address.
     if kind.is_virtual && !kind.has_verb("get") {
         return paths;
     }
+
     if kind.is_namespaced() {
         let all_namespaces_path = format!("{root}/{}", kind.plural);
         let mut list = collection_operations(kind);
@@ -204,8 +212,8 @@ fn operation_json(
         value["produces"] = json!(["application/json", "application/yaml"]);
         value["schemes"] = json!(["https"]);
     }
-    if let Some((types, definition)) = &operation.body {
-        spec_version.add_request_body(&mut value, types, definition);
+    if let Some(body) = &operation.body {
+        spec_version.add_request_body(&mut value, body.media_types, &body.definition);
     }
     value
 }
@@ -268,7 +276,7 @@ fn create(name: &str) -> OpenApiOperation {
         method: "post",
         action: Action::Create,
         parameters: parameters::WRITE,
-        body: Some((ANY_TYPE, name.to_owned())),
+        body: Some(RequestBody { media_types: ANY_TYPE, definition: name.to_owned() }),
         response_schema: Some(name.to_owned()),
     }
 }
@@ -282,7 +290,7 @@ fn delete(
         method: "delete",
         action,
         parameters,
-        body: Some((ANY_TYPE, format!("{META}.DeleteOptions"))),
+        body: Some(RequestBody { media_types: ANY_TYPE, definition: format!("{META}.DeleteOptions") }),
         response_schema: Some(response_schema),
     }
 }
@@ -338,14 +346,14 @@ fn operation_for_verb(verb: &str, name: &str, patches: &'static [&'static str]) 
             method: "put",
             action: Action::Update,
             parameters: parameters::WRITE,
-            body: Some((ANY_TYPE, name.to_owned())),
+            body: Some(RequestBody { media_types: ANY_TYPE, definition: name.to_owned() }),
             response_schema: Some(name.to_owned()),
         }),
         "patch" => Some(OpenApiOperation {
             method: "patch",
             action: Action::Patch,
             parameters: parameters::PATCH,
-            body: Some((patches, format!("{META}.Patch"))),
+            body: Some(RequestBody { media_types: patches, definition: format!("{META}.Patch") }),
             response_schema: Some(name.to_owned()),
         }),
         _ => None,

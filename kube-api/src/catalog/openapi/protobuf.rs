@@ -14,6 +14,14 @@ const NAME_FIELD: u32 = 1;
 const VALUE_FIELD: u32 = 2;
 /// The `yaml` field of gnostic's `Any`.
 const YAML_FIELD: u32 = 2;
+/// The alternative of `ParametersItem` that is a parameter rather than a reference.
+const PARAMETER_FIELD: u32 = 1;
+/// The alternatives of `Parameter`.
+const BODY_FIELD: u32 = 1;
+const NON_BODY_FIELD: u32 = 2;
+/// The alternatives of `NonBodyParameter` that this server's documents use.
+const QUERY_FIELD: u32 = 3;
+const PATH_FIELD: u32 = 4;
 
 /// Encodes the document as the message `Document`. Calls `on_unknown` for each field that has no protobuf
 /// equivalent.
@@ -90,9 +98,9 @@ fn write_parameter(out: &mut Vec<u8>, number: u32, parameter: &Value, on_unknown
     // The field numbers of a parameter's nested `oneof`s: parameter or reference, then body or non-body,
     // then the location of a non-body parameter.
     let (oneof_fields, message): (&[u32], _) = match parameter["in"].as_str() {
-        Some("body") => (&[1, 1], &gnostic::BODY_PARAMETER),
-        Some("path") => (&[1, 2, 4], &gnostic::PATH_PARAMETER),
-        _ => (&[1, 2, 3], &gnostic::QUERY_PARAMETER),
+        Some("body") => (&[PARAMETER_FIELD, BODY_FIELD], &gnostic::BODY_PARAMETER),
+        Some("path") => (&[PARAMETER_FIELD, NON_BODY_FIELD, PATH_FIELD], &gnostic::PATH_PARAMETER),
+        _ => (&[PARAMETER_FIELD, NON_BODY_FIELD, QUERY_FIELD], &gnostic::QUERY_PARAMETER),
     };
 
     // A message is prefixed with its length, so the innermost one is encoded first.

@@ -20,6 +20,7 @@ use std::time::Duration;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
 use kube_api_http::request::{ListOptions, QueryParams};
+use kube_api_kinds::kinds::Kind;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
 use kube_api_storage::cache::{ObjectFilter, WatchCache};
@@ -165,7 +166,8 @@ impl ApiStateReader {
     }
 
     /// Returns the watch cache of a kind and a filter for the objects in `namespace` that match the selectors
-    /// in the URL query string `query`.
+    /// in the URL query string `query`. Returns `None` if the kind is not served, or cannot be watched with
+    /// that query, which is logged.
     pub(crate) fn filtered_watch_source(
         &self,
         (group, plural): StaticGroupResource,
@@ -173,9 +175,25 @@ impl ApiStateReader {
         query: &str,
     ) -> Option<(WatchCache, ObjectFilter)> {
         let kind = self.catalog().resource(group, plural)?;
-        let options = ListOptions::parse(&QueryParams::parse(query), true).ok()?;
-        let filter = self.filter(&kind, namespace, "", &options).ok()?;
-        Some((self.cache(&kind).ok()?, filter))
+        match self.cache_and_filter(&kind, namespace, query) {
+            Ok(source) => Some(source),
+            Err(error) => {
+                tracing::warn!(group, plural, %error, "failed to watch a resource, treating it as not served");
+                None
+            }
+        }
+    }
+
+    fn cache_and_filter(
+        &self,
+        kind: &Kind,
+        namespace: &str,
+        query: &str,
+    ) -> Result<(WatchCache, ObjectFilter)> {
+        let is_watch = true;
+        let options = ListOptions::parse(&QueryParams::parse(query), is_watch)?;
+        let filter = self.filter(kind, namespace, "", &options)?;
+        Ok((self.cache(kind)?, filter))
     }
 }
 

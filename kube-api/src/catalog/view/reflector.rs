@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, stream};
+use kube_api_schema::error::Result;
 use kube_api_storage::cache::{
     CacheEntry, CacheWatcher, ObjectFilter, WatchCache, WatchEventType, WatchMessage, WatchStart,
 };
@@ -46,19 +47,27 @@ pub(crate) fn follow(
     })
 }
 
+/// Returns the current objects and a watch of their changes, retrying for as long as the cache is unavailable.
 async fn list_and_watch(cache: &WatchCache, filter: &ObjectFilter) -> (Vec<Arc<CacheEntry>>, CacheWatcher) {
-    loop {
-        if cache.wait_ready().await.is_ok()
-            && let Ok(mut watcher) = cache.watch(filter.clone(), WatchStart::Current, false)
-        {
-            let mut entries = Vec::new();
-            while let Some(message) = watcher.next_initial() {
-                if let WatchMessage::Change(change) = message {
-                    entries.push(Arc::clone(&change.entry));
-                }
-            }
-            return (entries, watcher);
+    let mut watcher = loop {
+        match start_watch(cache, filter).await {
+            Ok(watcher) => break watcher,
+            Err(error) => tracing::debug!(%error, "failed to start an internal watch, will retry"),
         }
         tokio::time::sleep(RETRY_DELAY).await;
+    };
+
+    let mut entries = Vec::new();
+    while let Some(message) = watcher.next_initial() {
+        if let WatchMessage::Change(change) = message {
+            entries.push(Arc::clone(&change.entry));
+        }
     }
+    (entries, watcher)
+}
+
+async fn start_watch(cache: &WatchCache, filter: &ObjectFilter) -> Result<CacheWatcher> {
+    cache.wait_ready().await?;
+    let bookmarks = false;
+    cache.watch(filter.clone(), WatchStart::Current, bookmarks)
 }

@@ -72,7 +72,7 @@ impl ApiServiceInfo {
 
     /// Whether the `Available` condition has this status, reason and message. Ignores `lastTransitionTime`.
     pub(super) fn has_condition(&self, condition: &AvailableCondition) -> bool {
-        text(&self.available, "/status") == condition.status
+        text(&self.available, "/status") == condition.status.as_str()
             && text(&self.available, "/reason") == condition.reason
             && text(&self.available, "/message") == condition.message
     }

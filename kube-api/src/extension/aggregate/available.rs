@@ -6,25 +6,28 @@ use kube_api_schema::object::{list, text};
 use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
+use super::status::AvailableCondition;
 use crate::catalog::aggregated::remote::ServiceReference;
 
-/// Returns the reason and message for the `Available` condition if the Service cannot serve the API.
-pub(super) fn unavailable_reason(
+/// Returns a false `Available` condition if the Service cannot serve the API.
+pub(super) fn unavailable_condition(
     reference: &ServiceReference,
     service: Option<&Value>,
     slices: &[Arc<Value>],
-) -> Option<(&'static str, String)> {
+) -> Option<AvailableCondition> {
     let ServiceReference { namespace, name, port } = reference;
     let description = format!("service/{name} in {namespace:?}");
     let Some(service) = service else {
-        return Some(("ServiceNotFound", format!("{description} is not present")));
+        let message = format!("{description} is not present");
+        return Some(AvailableCondition::unavailable("ServiceNotFound", message));
     };
     // The endpoint check applies only to ClusterIP Services.
     if text(service, "/spec/type") != "ClusterIP" {
         return None;
     }
     let Some(found) = list(service, "/spec/ports").iter().find(|entry| entry["port"] == *port) else {
-        return Some(("ServicePortError", format!("{description} is not listening on port {port}")));
+        let message = format!("{description} is not listening on port {port}");
+        return Some(AvailableCondition::unavailable("ServicePortError", message));
     };
 
     let mut service_slices = slices
@@ -32,7 +35,8 @@ pub(super) fn unavailable_reason(
         .filter(|slice| text(slice, "/metadata/labels/kubernetes.io~1service-name") == name)
         .peekable();
     if service_slices.peek().is_none() {
-        return Some(("EndpointsNotFound", format!("cannot find endpointslices for {description}")));
+        let message = format!("cannot find endpointslices for {description}");
+        return Some(AvailableCondition::unavailable("EndpointsNotFound", message));
     }
 
     // An EndpointSlice has the target port's number, so only the name links it to the Service's port.
@@ -40,7 +44,7 @@ pub(super) fn unavailable_reason(
     if !service_slices.any(|slice| has_ready_endpoint(slice) && has_port(slice, port_name)) {
         let message =
             format!("endpointslices for {description} have no addresses with port name {port_name:?}");
-        return Some(("MissingEndpoints", message));
+        return Some(AvailableCondition::unavailable("MissingEndpoints", message));
     }
     None
 }
@@ -92,8 +96,8 @@ mod tests {
             (Some(service("ClusterIP", 443)), vec![slice("s", "https", Value::Null)], None),
         ] {
             let slices: Vec<Arc<Value>> = slices.into_iter().map(Arc::new).collect();
-            let found = unavailable_reason(&reference, service.as_ref(), &slices);
-            let found = found.as_ref().map(|(reason, message)| (*reason, message.as_str()));
+            let found = unavailable_condition(&reference, service.as_ref(), &slices);
+            let found = found.as_ref().map(|condition| (condition.reason, &*condition.message));
             assert_eq!(found, expected, "{service:?}");
         }
     }

@@ -14,7 +14,7 @@ use serde_json::Value;
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::available::unavailable_reason;
+use super::available::unavailable_condition;
 use super::status::{self, AvailableCondition};
 use crate::catalog::aggregated::backend::ApiBackend;
 use crate::catalog::aggregated::documents::AggregatedApiDocuments;
@@ -144,7 +144,7 @@ impl AvailabilityCheckTask {
     async fn check_availability(&self) -> Result<AggregatedApiDocuments, AvailableCondition> {
         match self.check_service().await {
             Ok(None) => {}
-            Ok(Some((reason, message))) => return Err(AvailableCondition::unavailable(reason, message)),
+            Ok(Some(condition)) => return Err(condition),
             Err(error) => {
                 let ServiceReference { namespace, name, .. } = &self.reference;
                 let message = format!("service/{name} in {namespace:?} cannot be checked due to: {error}");
@@ -160,14 +160,14 @@ impl AvailabilityCheckTask {
         })
     }
 
-    /// Returns a reason and a message if the Service cannot serve the API.
-    async fn check_service(&self) -> Result<Option<(&'static str, String)>, Error> {
+    /// Returns a false condition if the Service cannot serve the API.
+    async fn check_service(&self) -> Result<Option<AvailableCondition>, Error> {
         let registry =
             self.registry.upgrade().ok_or_else(|| Error::internal("the server is shutting down"))?;
         let ServiceReference { namespace, name, .. } = &self.reference;
         let service = registry.lookup("", "services", namespace, name).await?;
         let slices = Lookup::list(&*registry.reader, "discovery.k8s.io", "endpointslices", namespace).await?;
-        Ok(unavailable_reason(&self.reference, service.as_deref(), &slices))
+        Ok(unavailable_condition(&self.reference, service.as_deref(), &slices))
     }
 
     /// Writes the condition, and returns `false` if that must be retried.

@@ -18,30 +18,46 @@ pub(super) const LOCAL_MESSAGE: &str = "Local APIServices are always available";
 /// The `Available` condition of an `APIService`, without its `lastTransitionTime`.
 #[derive(Debug)]
 pub(super) struct AvailableCondition {
-    /// `True`, `False` or `Unknown`.
-    pub(super) status: &'static str,
+    pub(super) status: ConditionStatus,
     pub(super) reason: &'static str,
     pub(super) message: Cow<'static, str>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ConditionStatus {
+    True,
+    False,
+    Unknown,
+}
+
+impl ConditionStatus {
+    pub(super) fn as_str(self) -> &'static str {
+        match self {
+            Self::True => "True",
+            Self::False => "False",
+            Self::Unknown => "Unknown",
+        }
+    }
 }
 
 impl AvailableCondition {
     /// The condition of a locally served API.
     pub(super) const LOCAL: Self =
-        Self { status: "True", reason: "Local", message: Cow::Borrowed(LOCAL_MESSAGE) };
+        Self { status: ConditionStatus::True, reason: "Local", message: Cow::Borrowed(LOCAL_MESSAGE) };
     /// The condition of a healthy API behind a Service.
     pub(super) const PASSED: Self =
-        Self { status: "True", reason: "Passed", message: Cow::Borrowed("all checks passed") };
+        Self { status: ConditionStatus::True, reason: "Passed", message: Cow::Borrowed("all checks passed") };
 
     pub(super) fn unavailable(reason: &'static str, message: String) -> Self {
-        Self { status: "False", reason, message: message.into() }
+        Self { status: ConditionStatus::False, reason, message: message.into() }
     }
 
     pub(super) fn unknown(reason: &'static str, message: String) -> Self {
-        Self { status: "Unknown", reason, message: message.into() }
+        Self { status: ConditionStatus::Unknown, reason, message: message.into() }
     }
 
     pub(super) fn is_available(&self) -> bool {
-        self.status == "True"
+        self.status == ConditionStatus::True
     }
 }
 
@@ -69,13 +85,14 @@ fn set_available_condition(object: &mut Value, condition: &AvailableCondition, n
     let Value::Array(conditions) = conditions else { return };
     let existing = conditions.iter_mut().find(|existing| existing["type"] == "Available");
 
+    let status = condition.status.as_str();
     let since = match &existing {
-        Some(existing) if existing["status"] == condition.status => text(existing, "/lastTransitionTime"),
+        Some(existing) if existing["status"] == status => text(existing, "/lastTransitionTime"),
         _ => now,
     };
     let updated = json!({
         "type": "Available",
-        "status": condition.status,
+        "status": status,
         "lastTransitionTime": since,
         "reason": condition.reason,
         "message": condition.message,
@@ -94,11 +111,13 @@ mod tests {
     #[test]
     fn available_condition_keeps_transition_time_until_status_changes() {
         let mut object = json!({"status": {"conditions": [{"type": "Other"}]}});
-        for (fields, now, since) in
-            [(["False", "A", "a"], "1", "1"), (["False", "B", "b"], "2", "1"), (["True", "C", "c"], "3", "3")]
-        {
+        for (given, fields, now, since) in [
+            (ConditionStatus::False, ["False", "A", "a"], "1", "1"),
+            (ConditionStatus::False, ["False", "B", "b"], "2", "1"),
+            (ConditionStatus::True, ["True", "C", "c"], "3", "3"),
+        ] {
             let [status, reason, message] = fields;
-            let available = AvailableCondition { status, reason, message: message.into() };
+            let available = AvailableCondition { status: given, reason, message: message.into() };
             set_available_condition(&mut object, &available, now);
             let condition = &object["status"]["conditions"][1];
             let expected = json!({

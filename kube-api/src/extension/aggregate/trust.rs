@@ -43,7 +43,8 @@ pub(crate) struct ClusterAuthenticationInfo {
 impl ClusterAuthenticationInfo {
     /// Writes the ConfigMap whenever it is missing or a CA has changed. Returns if no CA is configured.
     pub(crate) async fn publish(self, registry: Weak<Registry>) {
-        let mut written = Map::new();
+        // The data of the last write, or `None` if there was none or it failed.
+        let mut written: Option<Map<String, Value>> = None;
         let mut round = 0_usize;
         loop {
             let local = self.data();
@@ -52,19 +53,20 @@ impl ClusterAuthenticationInfo {
             }
 
             let Some(registry) = registry.upgrade() else { return };
-            let is_due = local != written || round.is_multiple_of(POLLS_PER_RESYNC);
-            let outcome = if is_due { write(&registry, &local).await } else { Ok(()) };
+            let is_outdated = written.as_ref() != Some(&local);
+            let is_resync = round.is_multiple_of(POLLS_PER_RESYNC);
+            let outcome = if is_outdated || is_resync { write(&registry, &local).await } else { Ok(()) };
             drop(registry);
 
             let delay = match outcome {
                 Ok(()) => {
-                    written = local;
+                    written = Some(local);
                     round += 1;
                     POLL_INTERVAL
                 }
                 Err(error) => {
                     tracing::warn!(%error, "failed to publish ConfigMap {NAME}, will retry");
-                    written = Map::new();
+                    written = None;
                     round = 0;
                     RETRY_DELAY
                 }
@@ -132,13 +134,22 @@ fn merge_config_map(map: &Value, local: &Map<String, Value>, now: Timestamp) -> 
 /// without expired certificates. A CA that this server has rotated out stays, since other API servers may
 /// still use it.
 fn merge_value(existing: &str, local: &str, now: Timestamp) -> String {
-    if let Ok(local) = serde_json::from_str::<Vec<String>>(local) {
-        let mut all: Vec<String> = serde_json::from_str(existing).unwrap_or_default();
-        let new: Vec<String> = local.into_iter().filter(|name| !all.contains(name)).collect();
-        all.extend(new);
-        return json!(all).to_string();
+    // Each of this server's values is either a JSON list or PEM, which never parses as JSON.
+    match serde_json::from_str::<Vec<String>>(local) {
+        Ok(names) => merge_names(existing, names),
+        Err(_) => merge_bundles(existing, local, now),
     }
+}
 
+/// Appends the missing names to a JSON list. An existing value that is no such list is replaced.
+fn merge_names(existing: &str, local: Vec<String>) -> String {
+    let mut all: Vec<String> = serde_json::from_str(existing).unwrap_or_default();
+    let new: Vec<String> = local.into_iter().filter(|name| !all.contains(name)).collect();
+    all.extend(new);
+    json!(all).to_string()
+}
+
+fn merge_bundles(existing: &str, local: &str, now: Timestamp) -> String {
     // Compare only the PEM blocks, because other servers may write the same certificates without the
     // preceding text.
     let mut all: Vec<&str> = Vec::new();

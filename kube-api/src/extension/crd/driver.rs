@@ -50,6 +50,13 @@ pub(crate) async fn start(registry: &Arc<Registry>) -> Result<()> {
     Ok(())
 }
 
+/// Starts a watch that begins with the current CRDs. Consumes `cache`, so that the watch does not keep it alive.
+async fn start_watch(cache: WatchCache, filter: ObjectFilter) -> Result<CacheWatcher> {
+    cache.wait_ready().await?;
+    let bookmarks = false;
+    cache.watch(filter, WatchStart::Current, bookmarks)
+}
+
 /// The CRD controller, with the last observed state of every CRD.
 #[derive(Debug)]
 struct CrdController {
@@ -89,11 +96,9 @@ impl CrdController {
             };
             // There is no watch cache once the CRD kind is no longer served.
             let Ok((cache, filter)) = source else { return };
-            if cache.wait_ready().await.is_ok()
-                && let Ok(watcher) = cache.watch(filter, WatchStart::Current, false)
-            {
-                drop(cache);
-                self.process_watch(&registry, watcher).await;
+            match start_watch(cache, filter).await {
+                Ok(watcher) => self.process_watch(&registry, watcher).await,
+                Err(error) => tracing::debug!(%error, "failed to watch the CRDs, will retry"),
             }
             tokio::time::sleep(INITIAL_BACKOFF).await;
         }

@@ -66,6 +66,7 @@ impl EgressSelectorFile {
         let mut selector = EgressSelector { source: source.to_owned(), ..EgressSelector::default() };
         for (index, EgressSelection { name, connection }) in self.egress_selections.iter().enumerate() {
             let path = format!("egressSelections[{index}]");
+            // `master` is upstream's deprecated name for the control plane's network.
             let canonical = if name == "master" { "controlplane".to_owned() } else { name.to_lowercase() };
             let Some(network) = EgressType::parse(&canonical) else {
                 let supported = ["cluster", "controlplane", "etcd"];

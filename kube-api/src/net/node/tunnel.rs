@@ -16,8 +16,10 @@ use super::relay::{BATCH_BYTES, linger};
 
 /// The maximum size of a WebSocket message from the client, in bytes, as upstream.
 const MAX_MESSAGE_BYTES: usize = 32 << 20;
-/// The read buffer size for one WebSocket message to the client, in bytes. It leaves room for the header.
-const CHUNK_SIZE: usize = BATCH_BYTES - 16;
+/// Room for the header of a WebSocket frame, which has at most 14 bytes.
+const FRAME_HEADER_BYTES: usize = 16;
+/// The read buffer size for one WebSocket message to the client, so that the whole frame fits in one batch.
+const CHUNK_SIZE: usize = BATCH_BYTES - FRAME_HEADER_BYTES;
 
 /// Relays bytes between a client's WebSocket messages and a kubelet's raw stream, until either side closes.
 pub(super) async fn relay_websocket(client: Upgraded, kubelet: Upgraded) {
@@ -74,11 +76,19 @@ async fn copy_messages(
         };
 
         match message {
-            Some(Ok(Message::Binary(data))) if is_writable => {
-                is_writable = kubelet.write_all(&data).await.is_ok();
+            Some(Ok(Message::Binary(data))) => {
+                if is_writable {
+                    is_writable = kubelet.write_all(&data).await.is_ok();
+                }
             }
-            Some(Ok(Message::Binary(_) | Message::Ping(_) | Message::Pong(_))) => {}
-            _ => break,
+            // tungstenite answers pings itself.
+            Some(Ok(Message::Ping(_) | Message::Pong(_))) => {}
+            // The client has closed the tunnel, or has sent something that cannot carry SPDY.
+            Some(Ok(Message::Close(_) | Message::Text(_) | Message::Frame(_))) | None => break,
+            Some(Err(error)) => {
+                tracing::debug!(%error, "failed to read from a WebSocket, closing its tunnel");
+                break;
+            }
         }
     }
 

@@ -129,11 +129,18 @@ impl OutboundClient {
         for _ in 0..MAX_REDIRECTS {
             let client = next.as_ref().unwrap_or(self);
             let reply = client.round_trip(lookup, body.as_ref(), timeout).await?;
-            let target = match (reply.status.as_u16(), &reply.location) {
-                (307 | 308, Some(location)) => client.target.redirected(location)?,
-                (301..=303, Some(location)) if body.is_none() => client.target.redirected(location)?,
-                _ => return Ok(reply),
+            let is_followed = match reply.status {
+                StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT => true,
+                // These are followed with a GET, which would lose the body.
+                StatusCode::MOVED_PERMANENTLY | StatusCode::FOUND | StatusCode::SEE_OTHER => body.is_none(),
+                _ => false,
             };
+            if !is_followed {
+                return Ok(reply);
+            }
+
+            let Some(location) = &reply.location else { return Ok(reply) };
+            let target = client.target.redirected(location)?;
             next = Some(Self::new(target));
         }
         Err(TransportError::TooManyRedirects)

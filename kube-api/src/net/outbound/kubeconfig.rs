@@ -84,17 +84,9 @@ impl OutboundTarget {
         mode: KubeconfigMode,
     ) -> Result<Self, InvalidKubeconfig> {
         let is_strict = mode == KubeconfigMode::Strict;
-        let context = match find_entry(config, "context", text(&config["current-context"])) {
-            // Without a context, the cluster and the user without a name apply.
-            Err(_) if !is_strict => &Value::Null,
-            found => found?,
-        };
+        let context = find_context(config, mode)?;
         let cluster = find_entry(config, "cluster", text(&context["cluster"]))?;
-        let user = match text(&context["user"]) {
-            "" if is_strict => &Value::Null,
-            name if is_strict => find_entry(config, "user", name)?,
-            name => find_entry(config, "user", name).unwrap_or(&Value::Null),
-        };
+        let user = find_user(config, text(&context["user"]), mode)?;
 
         let cluster = KubeconfigEntry { kind: "cluster", fields: cluster, dir };
         let user = KubeconfigEntry { kind: "user", fields: user, dir };
@@ -138,6 +130,30 @@ fn tls_config(
     };
     let ca_pem = cluster.pem("certificate-authority")?;
     Ok(client_config(ca_pem.as_deref(), identity.as_ref())?)
+}
+
+/// Finds the current context. In lenient mode a missing one is `null`, so that the cluster and the user without
+/// a name apply.
+fn find_context(config: &Value, mode: KubeconfigMode) -> Result<&Value, InvalidKubeconfig> {
+    let found = find_entry(config, "context", text(&config["current-context"]));
+    match mode {
+        KubeconfigMode::Strict => found,
+        KubeconfigMode::Lenient => Ok(found.unwrap_or(&Value::Null)),
+    }
+}
+
+/// Finds the user that a context names. Returns `null` if calls are made without credentials.
+fn find_user<'k>(
+    config: &'k Value,
+    name: &str,
+    mode: KubeconfigMode,
+) -> Result<&'k Value, InvalidKubeconfig> {
+    match mode {
+        // A context need not name a user, but one that it names must exist.
+        KubeconfigMode::Strict if name.is_empty() => Ok(&Value::Null),
+        KubeconfigMode::Strict => find_entry(config, "user", name),
+        KubeconfigMode::Lenient => Ok(find_entry(config, "user", name).unwrap_or(&Value::Null)),
+    }
 }
 
 /// Finds the cluster, context or user called `name` in a kubeconfig.

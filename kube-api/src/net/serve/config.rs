@@ -12,6 +12,13 @@ const MEMORY_PER_CONNECTION: u64 = 256 << 10;
 const UNSENT_BYTES_DIVISOR: u64 = 4096;
 /// The ratio of the machine's memory to that for large request headers.
 const HEADER_MEMORY_DIVISOR: u64 = 16;
+/// The ratio of all connections to those of one address.
+const PEER_SHARE_DIVISOR: usize = 4;
+
+/// The largest defaults, however much memory the machine has.
+const CONNECTIONS_CAP: u64 = 30_000;
+const PEER_CONNECTIONS_CAP: usize = 2_500;
+const UNSENT_BYTES_CAP: u64 = 1 << 30;
 
 /// Connection limits, timeouts and TLS settings. The limits keep one client from exhausting the server.
 #[derive(Clone, Debug)]
@@ -77,11 +84,11 @@ impl Default for ServeConfig {
 
 impl ServeConfig {
     fn for_memory(bytes: u64) -> Self {
-        let max_connections = (bytes / MEMORY_PER_CONNECTION).min(30_000) as usize;
+        let max_connections = (bytes / MEMORY_PER_CONNECTION).min(CONNECTIONS_CAP) as usize;
         Self {
             max_connections,
-            max_connections_per_peer: (max_connections / 4).min(2_500),
-            max_unsent_bytes: (bytes / UNSENT_BYTES_DIVISOR).min(1 << 30) as u32,
+            max_connections_per_peer: (max_connections / PEER_SHARE_DIVISOR).min(PEER_CONNECTIONS_CAP),
+            max_unsent_bytes: (bytes / UNSENT_BYTES_DIVISOR).min(UNSENT_BYTES_CAP) as u32,
             handshake_timeout: Duration::from_secs(10),
             header_timeout: Duration::from_secs(30),
             idle_timeout: Duration::from_secs(90),

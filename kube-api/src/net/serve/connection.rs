@@ -208,10 +208,16 @@ impl ConnectionServer {
 }
 
 /// The outcome of client authentication in a TLS handshake. It is parsed once, and copied into every request.
-struct TlsCredentials {
+enum TlsCredentials {
+    NoCertificate,
+    Rejected(RejectedCertificate),
+    Verified(VerifiedCertificate),
+}
+
+struct VerifiedCertificate {
+    /// The subject, unless it has no common name or cannot be parsed.
     subject: Option<ClientCertificate>,
     info: Option<CertificateInfo>,
-    rejected: Option<RejectedCertificate>,
     is_front_proxy: bool,
 }
 
@@ -219,33 +225,37 @@ impl TlsCredentials {
     fn new(accepted: &AcceptedTls, config: &ServeConfig) -> Self {
         // rustls also reports a certificate that was rejected, which must authenticate nobody.
         if let Some(rejected) = &accepted.rejected {
-            return Self {
-                subject: None,
-                info: None,
-                rejected: Some(rejected.clone()),
-                is_front_proxy: false,
-            };
+            return Self::Rejected(rejected.clone());
         }
 
         let (_, session) = accepted.stream.get_ref();
         let chain = session.peer_certificates().unwrap_or_default();
-        Self {
-            subject: chain.first().and_then(|der| ClientCertificate::parse(der)),
-            info: chain.first().and_then(|der| CertificateInfo::from_der(der)),
-            rejected: None,
+        let Some(leaf) = chain.first() else { return Self::NoCertificate };
+        Self::Verified(VerifiedCertificate {
+            subject: ClientCertificate::parse(leaf),
+            info: CertificateInfo::from_der(leaf),
             is_front_proxy: config
                 .front_proxies
                 .as_ref()
                 .is_some_and(|proxies| proxies.is_front_proxy(chain)),
-        }
+        })
     }
 
     fn add_to(&self, extensions: &mut Extensions) {
+        match self {
+            Self::NoCertificate => {}
+            Self::Rejected(rejected) => {
+                extensions.insert(rejected.clone());
+            }
+            Self::Verified(certificate) => certificate.add_to(extensions),
+        }
+    }
+}
+
+impl VerifiedCertificate {
+    fn add_to(&self, extensions: &mut Extensions) {
         if let Some(info) = &self.info {
             extensions.insert(info.clone());
-        }
-        if let Some(rejected) = &self.rejected {
-            extensions.insert(rejected.clone());
         }
 
         // A front proxy's certificate gets a type of its own, so that it never authenticates as a user.

@@ -24,6 +24,18 @@ pub(super) struct FrameHeader {
     pub(super) stream: StreamId,
 }
 
+impl FrameHeader {
+    fn parse(bytes: [u8; FRAME_HEADER_LEN]) -> Self {
+        /// The bit that precedes the stream ID in its first byte, which a receiver must ignore.
+        const RESERVED_BIT: u8 = 0x80;
+
+        let [high, middle, low, kind, flags, mut stream @ ..] = bytes;
+        stream[0] &= !RESERVED_BIT;
+        let length = u32::from_be_bytes([0, high, middle, low]) as usize;
+        Self { length, kind, flags, stream }
+    }
+}
+
 impl Http2FrameCursor {
     /// Creates a cursor for the bytes that a client sends.
     pub(super) fn before_preface() -> Self {
@@ -41,11 +53,11 @@ impl Http2FrameCursor {
             }
 
             // A header may arrive in pieces, so it is parsed only once all nine bytes are there.
-            if let [high, middle, low, kind, flags, a, b, c, d] = self.header[..] {
-                self.payload_left = usize::from(high) << 16 | usize::from(middle) << 8 | usize::from(low);
+            if let Some(header) = self.header.first_chunk() {
+                let frame = FrameHeader::parse(*header);
+                self.payload_left = frame.length;
                 self.header.clear();
-                // The first bit of the stream ID is reserved.
-                on_frame(FrameHeader { length: self.payload_left, kind, flags, stream: [a & 0x7f, b, c, d] });
+                on_frame(frame);
             }
             bytes = rest;
         }

@@ -18,11 +18,18 @@ const END_HEADERS: u8 = 4;
 pub(super) struct HeaderMeter<S> {
     stream: S,
     reservation: HeaderReservation,
-    /// The part of the HTTP/2 preface that is still to come, or `None` if the client speaks HTTP/1. hyper decides by the
-    /// preface too, whatever ALPN has chosen.
-    preface_left: Option<&'static [u8]>,
+    protocol: Protocol,
     http1: Http1Heads,
     http2: Http2HeaderBlocks,
+}
+
+/// The protocol that the client's first bytes indicate. hyper decides by those too, whatever ALPN has chosen.
+#[derive(Clone, Copy)]
+enum Protocol {
+    /// The bytes so far match the HTTP/2 preface, of which this part is still to come.
+    Http2 { preface_left: &'static [u8] },
+    /// The bytes have departed from the preface.
+    Http1,
 }
 
 /// Estimates the size of HTTP/1 request heads without parsing them: whatever arrives while no request is in flight
@@ -59,18 +66,21 @@ impl<S> HeaderMeter<S> {
             is_trailer: false,
             is_in_last_frame: false,
         };
-        Self { stream, reservation, preface_left: Some(PREFACE), http1, http2 }
+        Self { stream, reservation, protocol: Protocol::Http2 { preface_left: PREFACE }, http1, http2 }
     }
 
     fn record_read(&mut self, bytes: &[u8]) -> io::Result<()> {
-        if let Some(expected) = self.preface_left {
+        if let Protocol::Http2 { preface_left: expected } = self.protocol {
             let length = expected.len().min(bytes.len());
-            self.preface_left = expected.strip_prefix(&bytes[..length]);
+            self.protocol = match expected.strip_prefix(&bytes[..length]) {
+                Some(preface_left) => Protocol::Http2 { preface_left },
+                None => Protocol::Http1,
+            };
         }
 
-        let buffered = match self.preface_left {
-            Some(_) => self.http2.record_read(bytes)?,
-            None => self.http1.record_read(bytes.len()),
+        let buffered = match self.protocol {
+            Protocol::Http2 { .. } => self.http2.record_read(bytes)?,
+            Protocol::Http1 => self.http1.record_read(bytes.len()),
         };
         self.reservation.resize(buffered).map_err(io::Error::other)
     }

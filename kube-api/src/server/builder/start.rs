@@ -50,7 +50,8 @@ impl Builder {
         let plugins = self.admission.static_plugins(&self.config, &self.authentication.service_accounts);
         let (store, store_metrics) = InstrumentedStore::wrap(self.store);
         let mut registry = start_registry(store, self.encryption, self.config, plugins, preflight);
-        let (advertiser, flow) = timed_phase("objects", bootstrap::run(&registry, options)).await?;
+        let bootstrap::BootstrappedComponents { advertiser, flow } =
+            timed_phase("objects", bootstrap::run(&registry, options)).await?;
 
         // The remaining admission plugins need the authorizer.
         let authenticator = Authenticator::start(&registry, self.authentication, self.headers).await?;

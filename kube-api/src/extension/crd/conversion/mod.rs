@@ -25,7 +25,7 @@ use kube_shared_telemetry::trace::Span;
 use serde_json::Value;
 
 use crate::net::outbound::{OutboundClient, OutboundTarget, RequestError, TargetError};
-use review::ResponseError;
+use review::{ResponseError, ReviewVersion};
 
 /// The timeout for one conversion webhook request.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -33,8 +33,6 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// within the size limit.
 const MAX_BATCH_OBJECTS: usize = 500;
 const MAX_BATCH_BYTES: usize = 1024 * 1024;
-/// The `ConversionReview` versions that this server can send.
-const REVIEW_VERSIONS: [&str; 2] = ["v1", "v1beta1"];
 
 /// Converts custom resources between versions by calling the CRD's conversion webhook.
 #[derive(Debug)]
@@ -42,7 +40,7 @@ pub(super) struct WebhookConverter {
     crd_name: String,
     schemas: VersionSchemas,
     /// The first of the webhook's `conversionReviewVersions` that is supported.
-    review_version: Option<&'static str>,
+    review_version: Option<ReviewVersion>,
     /// The client, or the error that every call fails with.
     client: Result<OutboundClient, Arc<TargetError>>,
 }
@@ -75,7 +73,8 @@ impl WebhookConverter {
 
         let review_version = list(conversion, "/webhook/conversionReviewVersions")
             .iter()
-            .find_map(|version| REVIEW_VERSIONS.into_iter().find(|supported| version == supported));
+            .filter_map(Value::as_str)
+            .find_map(ReviewVersion::parse);
         let client_config = without_blank_ca_bundle(&conversion["webhook"]["clientConfig"]);
         Some(Self {
             crd_name: text(crd, "/metadata/name").to_owned(),

@@ -37,12 +37,38 @@ pub(super) enum ResponseError {
     Failed { message: String },
 }
 
+/// A version of `ConversionReview` that this server can send.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReviewVersion {
+    V1,
+    V1Beta1,
+}
+
+impl ReviewVersion {
+    /// Parses an entry of `conversionReviewVersions`. Returns `None` if that version is not supported.
+    pub(super) fn parse(name: &str) -> Option<Self> {
+        [Self::V1, Self::V1Beta1].into_iter().find(|version| version.as_str() == name)
+    }
+
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::V1 => "v1",
+            Self::V1Beta1 => "v1beta1",
+        }
+    }
+}
+
 /// Encodes a request to convert `objects` to `version`.
-pub(super) fn encode_request(review_version: &str, uid: &str, version: &str, objects: &[&Value]) -> String {
+pub(super) fn encode_request(
+    review_version: ReviewVersion,
+    uid: &str,
+    version: &str,
+    objects: &[&Value],
+) -> String {
     let objects: Vec<Value> = objects.iter().map(|object| without_managed_fields(object)).collect();
     let review = json!({
         "kind": "ConversionReview",
-        "apiVersion": format!("{GROUP}/{review_version}"),
+        "apiVersion": format!("{GROUP}/{}", review_version.as_str()),
         "request": {"uid": uid, "desiredAPIVersion": version, "objects": objects},
     });
     review.to_string()
@@ -70,14 +96,16 @@ pub(super) fn check_status(status: StatusCode) -> Result<(), ResponseError> {
 
 /// Parses a response into the converted objects. Only a `v1` review must repeat its type and the request's UID.
 pub(super) fn decode_response(
-    review_version: &str,
+    review_version: ReviewVersion,
     uid: &str,
     body: &[u8],
 ) -> Result<Vec<Value>, ResponseError> {
+    let must_echo_request = review_version == ReviewVersion::V1;
+
     let mut review = nesting::parse(body)?;
     let version = text(&review, "/apiVersion");
     let kind = text(&review, "/kind");
-    if review_version == "v1" && (version != "apiextensions.k8s.io/v1" || kind != "ConversionReview") {
+    if must_echo_request && (version != "apiextensions.k8s.io/v1" || kind != "ConversionReview") {
         return Err(ResponseError::WrongType { version: version.to_owned(), kind: kind.to_owned() });
     }
 
@@ -85,7 +113,7 @@ pub(super) fn decode_response(
         return Err(ResponseError::NoResponse);
     };
     let response_uid = text(response, "/uid");
-    if review_version == "v1" && response_uid != uid {
+    if must_echo_request && response_uid != uid {
         return Err(ResponseError::WrongUid { expected: uid.to_owned(), received: response_uid.to_owned() });
     }
 

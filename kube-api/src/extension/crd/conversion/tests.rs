@@ -1,6 +1,6 @@
 use serde_json::{Value, json};
 
-use super::review::{decode_response, encode_request};
+use super::review::{ReviewVersion, decode_response, encode_request};
 use super::validate::validate_converted;
 use super::{MAX_BATCH_BYTES, MAX_BATCH_OBJECTS, batch_len};
 
@@ -66,6 +66,7 @@ fn conversion_rejects_wrong_version_identity_or_labels() {
 fn conversion_review_response_is_validated() {
     let decode = |review: &str, response: Value| {
         let body = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "ConversionReview", "response": response});
+        let review = ReviewVersion::parse(review).unwrap();
         decode_response(review, "u", body.to_string().as_bytes()).map_err(|error| error.to_string())
     };
     let success = json!({"status": "Success"});
@@ -82,7 +83,7 @@ fn conversion_review_response_is_validated() {
     assert_eq!(decode("v1beta1", json!({"uid": "x", "result": success})), Ok(Vec::new()));
     let other = br#"{"apiVersion": "v1", "kind": "Status"}"#;
     assert_eq!(
-        decode_response("v1", "u", other).unwrap_err().to_string(),
+        decode_response(ReviewVersion::V1, "u", other).unwrap_err().to_string(),
         "expected webhook response of apiextensions.k8s.io/v1, Kind=ConversionReview, got v1, Kind=Status"
     );
 }
@@ -90,7 +91,8 @@ fn conversion_review_response_is_validated() {
 #[test]
 fn conversion_request_is_batched_without_managed_fields() {
     let one = object("v1", json!({"name": "a", "managedFields": [{"manager": "m"}]}));
-    let request: Value = serde_json::from_str(&encode_request("v1", "u", "example.com/v2", &[&one])).unwrap();
+    let request: Value =
+        serde_json::from_str(&encode_request(ReviewVersion::V1, "u", "example.com/v2", &[&one])).unwrap();
     assert_eq!(request["request"]["objects"], json!([object("v1", json!({"name": "a"}))]));
     assert_eq!(request["request"]["desiredAPIVersion"], "example.com/v2");
     let many = vec![&one; 3 * MAX_BATCH_OBJECTS];

@@ -75,7 +75,8 @@ fn restore_metadata(original: &Value, returned: Value) -> Result<Map<String, Val
     };
 
     let mut metadata = original["metadata"].as_object().cloned().unwrap_or_default();
-    for key in ["labels", "annotations"] {
+    for field in [MutableMetadata::Labels, MutableMetadata::Annotations] {
+        let key = field.key();
         let values = returned.remove(key).unwrap_or_default();
         if values.is_null() {
             metadata.remove(key);
@@ -83,15 +84,31 @@ fn restore_metadata(original: &Value, returned: Value) -> Result<Map<String, Val
         }
         // The webhook is not to blame for what the object had before.
         if metadata.get(key) != Some(&values) {
-            validate_string_map(key, &values)?;
+            validate_string_map(field, &values)?;
         }
         metadata.insert(key.to_owned(), values);
     }
     Ok(metadata)
 }
 
-/// Validates the labels or the annotations, depending on `key`.
-fn validate_string_map(key: &str, values: &Value) -> Result<(), ConvertedObjectError> {
+/// A field of `metadata` that a webhook may change.
+#[derive(Clone, Copy)]
+enum MutableMetadata {
+    Labels,
+    Annotations,
+}
+
+impl MutableMetadata {
+    fn key(self) -> &'static str {
+        match self {
+            Self::Labels => "labels",
+            Self::Annotations => "annotations",
+        }
+    }
+}
+
+fn validate_string_map(field: MutableMetadata, values: &Value) -> Result<(), ConvertedObjectError> {
+    let key = field.key();
     let Value::Object(map) = values else {
         let message = format!("invalid metadata.{key} of type {} in converted object", go_type(values));
         return Err(ConvertedObjectError::Metadata(message));
@@ -102,9 +119,10 @@ fn validate_string_map(key: &str, values: &Value) -> Result<(), ConvertedObjectE
         return Err(ConvertedObjectError::Metadata(message));
     }
 
-    let errors = match key {
-        "labels" => validate_labels(Some(values), "metadata.labels"),
-        _ => validate_annotations(Some(values), "metadata.annotation"),
+    let errors = match field {
+        MutableMetadata::Labels => validate_labels(Some(values), "metadata.labels"),
+        // Upstream's message has this path in the singular.
+        MutableMetadata::Annotations => validate_annotations(Some(values), "metadata.annotation"),
     };
     let errors: Vec<String> = errors.iter().map(FieldError::to_string).collect();
     match errors.as_slice() {
