@@ -3,19 +3,12 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use super::NodeConnector;
+use crate::net::outbound::{LoopbackPolicy, check_address};
 
 /// Whether an address can belong to a pod or node. Loopback and link-local addresses, such as cloud metadata
 /// services, refer to the API server's own host, whatever a pod or node status claims.
 pub(crate) fn is_allowed_proxy_target(address: IpAddr) -> bool {
-    match address.to_canonical() {
-        IpAddr::V4(v4) => {
-            let is_local = v4.is_loopback() || v4.is_link_local() || v4.is_unspecified();
-            !is_local && !v4.is_multicast() && v4 != Ipv4Addr::BROADCAST
-        }
-        IpAddr::V6(v6) => {
-            !v6.is_loopback() && !v6.is_unspecified() && !v6.is_multicast() && !v6.is_unicast_link_local()
-        }
-    }
+    check_address(address, LoopbackPolicy::Deny).is_ok() && address.to_canonical() != Ipv4Addr::BROADCAST
 }
 
 /// Resolves a host and returns its first address, if all its addresses are allowed. The caller must dial
@@ -93,6 +86,7 @@ mod tests {
             ("::1", false),
             ("::", false),
             ("fe80::1", false),
+            ("fd00:ec2::254", false),
             ("ff02::1", false),
             ("::ffff:127.0.0.1", false),
             ("::ffff:169.254.169.254", false),

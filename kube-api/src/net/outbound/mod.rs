@@ -18,6 +18,7 @@ mod static_url;
 mod target;
 mod tls;
 
+pub(crate) use address::{LoopbackPolicy, check_address};
 pub(crate) use client::OutboundClient;
 pub(crate) use error::{RequestError, ServiceError, TargetError, TransportError};
 pub(crate) use http1::http1_builder;
