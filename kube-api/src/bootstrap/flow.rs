@@ -57,7 +57,10 @@ impl FlowControlConfigController {
 /// Performs the pending writes concurrently and logs failures. Returns whether all succeeded.
 async fn write_all(registry: &Registry, due: &[PendingFlowWrite]) -> bool {
     let writes: Vec<_> = due.iter().map(|pending| write_or_log(registry, pending)).collect();
-    stream::iter(writes).buffer_unordered(MAX_CONCURRENT_WRITES).all(async |is_done| is_done).await
+
+    // Every write runs to its end, so that one that keeps failing does not hold up the others.
+    let outcomes: Vec<bool> = stream::iter(writes).buffer_unordered(MAX_CONCURRENT_WRITES).collect().await;
+    !outcomes.contains(&false)
 }
 
 /// Performs one write, and returns `false` if it must be retried.
