@@ -7,14 +7,14 @@ use futures::{StreamExt, TryStreamExt};
 use http::uri::PathAndQuery;
 use kube_shared_transport::grpc::lazy_unix_channel;
 use prost::Message;
-use tonic::Status;
 use tonic::client::Grpc;
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 use tonic_prost::ProstCodec;
 
 /// The codes with which a call fails without a verdict on its request.
-const TRANSIENT_CODES: [&str; 5] =
-    ["Aborted", "Cancelled", "DeadlineExceeded", "ResourceExhausted", "Unavailable"];
+const TRANSIENT_CODES: [Code; 5] =
+    [Code::Aborted, Code::Cancelled, Code::DeadlineExceeded, Code::ResourceExhausted, Code::Unavailable];
 
 /// A gRPC client that connects lazily, and reconnects when the connection is lost.
 #[derive(Debug)]
@@ -25,10 +25,9 @@ pub struct UnixGrpcClient {
 
 /// A failed gRPC call.
 #[derive(Debug, thiserror::Error)]
-#[error("rpc error: code = {code} desc = {message}")]
+#[error("rpc error: code = {code:?} desc = {message}")]
 pub struct GrpcError {
-    /// The name of the status code, such as `Unavailable`.
-    pub code: String,
+    code: Code,
     message: String,
 }
 
@@ -76,20 +75,25 @@ impl UnixGrpcClient {
 
 impl From<Status> for GrpcError {
     fn from(status: Status) -> Self {
-        Self { code: format!("{:?}", status.code()), message: status.message().to_owned() }
+        Self { code: status.code(), message: status.message().to_owned() }
     }
 }
 
 impl GrpcError {
+    /// Returns the name of the status code, such as `Unavailable`.
+    pub fn code_name(&self) -> String {
+        format!("{:?}", self.code)
+    }
+
     /// Returns whether the same call may succeed later.
     pub fn is_transient(&self) -> bool {
         // A plugin often passes on the gRPC error of its own backend as the message of another code.
-        TRANSIENT_CODES.contains(&self.code.as_str()) || quotes_transient_error(&self.message)
+        TRANSIENT_CODES.contains(&self.code) || quotes_transient_error(&self.message)
     }
 }
 
 /// Returns whether a message quotes, in the form that Go's gRPC library gives it, an error after which the same
 /// call may succeed.
 pub fn quotes_transient_error(message: &str) -> bool {
-    TRANSIENT_CODES.iter().any(|code| message.contains(&format!("rpc error: code = {code} ")))
+    TRANSIENT_CODES.iter().any(|code| message.contains(&format!("rpc error: code = {code:?} ")))
 }

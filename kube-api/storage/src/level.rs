@@ -22,10 +22,13 @@ const HEALTH_KEY: &str = "/registry/health";
 pub struct ClusterVersionRecord {
     /// The cluster's version, or `None` if the store holds no cluster yet.
     level: Option<Level>,
+    /// The revision that a compare-and-swap of the record expects. The store takes 0 to mean that there is none.
     revision: Revision,
 }
 
 impl ClusterVersionRecord {
+    /// Reads the record from the store.
+    ///
     /// # Errors
     /// Fails if the Kubernetes version recorded in the store is newer than this release supports.
     pub async fn read(store: &dyn Store) -> Result<Self, BuildError> {
@@ -121,6 +124,7 @@ async fn ensure_no_removed_kinds_in_use(
 
 /// Whether the store holds any object. A server with only its own kinds has no Namespaces to look for.
 async fn has_objects(store: &dyn Store) -> kube_store::Result<bool> {
+    // Two keys are enough, because at most one of them is kine's.
     let found = store.range(RangeRequest::prefix("/registry/").with_limit(2).keys_only()).await?;
     Ok(found.kvs.iter().any(|kv| kv.key != HEALTH_KEY))
 }

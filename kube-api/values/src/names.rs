@@ -6,6 +6,12 @@
 const DNS1123_LABEL: &str = "[a-z0-9]([-a-z0-9]*[a-z0-9])?";
 const LABEL_KEY: &str = "([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]";
 
+/// The maximum length of a DNS label, of a label value, and of the name part of a label key.
+const MAX_LABEL_BYTES: usize = 63;
+/// The maximum length of a DNS subdomain, and of a key of a ConfigMap or Secret.
+const MAX_SUBDOMAIN_BYTES: usize = 253;
+const MAX_PORT_NAME_BYTES: usize = 15;
+
 /// The format that a kind's object names must have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
@@ -90,7 +96,7 @@ fn is_dns1123_subdomain(text: &str) -> bool {
 /// Validates an RFC 1123 label: up to 63 lowercase alphanumerics and dashes.
 pub fn dns1123_label(name: &str) -> Vec<String> {
     let mut errors = Vec::new();
-    check_max_length(name, 63, "characters", &mut errors);
+    check_max_length(name, MAX_LABEL_BYTES, "characters", &mut errors);
     if matches_charset(name, is_lower_alphanumeric, b"-") {
         return errors;
     }
@@ -115,7 +121,7 @@ pub fn dns1123_subdomain(name: &str) -> Vec<String> {
 /// Upstream words the length limit in characters for a name, but in bytes for a label key's prefix.
 fn subdomain_errors(name: &str, unit: &str) -> Vec<String> {
     let mut errors = Vec::new();
-    check_max_length(name, 253, unit, &mut errors);
+    check_max_length(name, MAX_SUBDOMAIN_BYTES, unit, &mut errors);
     if !is_dns1123_subdomain(name) {
         errors.push(regex_error(
             "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must \
@@ -130,9 +136,9 @@ fn subdomain_errors(name: &str, unit: &str) -> Vec<String> {
 /// Validates an RFC 1035 label: an RFC 1123 label that starts with a letter.
 pub fn dns1035_label(name: &str) -> Vec<String> {
     let mut errors = Vec::new();
-    check_max_length(name, 63, "characters", &mut errors);
-    let starts = name.bytes().next().is_some_and(|b| b.is_ascii_lowercase());
-    if !starts || !matches_charset(name, is_lower_alphanumeric, b"-") {
+    check_max_length(name, MAX_LABEL_BYTES, "characters", &mut errors);
+    let starts_with_letter = name.bytes().next().is_some_and(|b| b.is_ascii_lowercase());
+    if !starts_with_letter || !matches_charset(name, is_lower_alphanumeric, b"-") {
         errors.push(regex_error(
             "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an alphabetic \
              character, and end with an alphanumeric character",
@@ -181,8 +187,8 @@ pub fn label_key(key: &str) -> Vec<String> {
     };
     if name.is_empty() {
         errors.push("name part must be non-empty".to_owned());
-    } else if name.len() > 63 {
-        errors.push("name part must be no more than 63 bytes".to_owned());
+    } else if name.len() > MAX_LABEL_BYTES {
+        errors.push(format!("name part must be no more than {MAX_LABEL_BYTES} bytes"));
     }
     if !matches_charset(name, |b| b.is_ascii_alphanumeric(), b"-_.") {
         errors.push(format!("name part {}", regex_error(MESSAGE, LABEL_KEY, &examples)));
@@ -193,7 +199,7 @@ pub fn label_key(key: &str) -> Vec<String> {
 /// Validates a label value, which may be empty and has at most 63 bytes.
 pub fn label_value(value: &str) -> Vec<String> {
     let mut errors = Vec::new();
-    check_max_length(value, 63, "bytes", &mut errors);
+    check_max_length(value, MAX_LABEL_BYTES, "bytes", &mut errors);
     if !value.is_empty() && !matches_charset(value, |b| b.is_ascii_alphanumeric(), b"-_.") {
         errors.push(regex_error(
             "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or '.', and must \
@@ -208,7 +214,7 @@ pub fn label_value(value: &str) -> Vec<String> {
 /// Validates a key of a ConfigMap or Secret.
 pub fn config_key(key: &str) -> Vec<String> {
     let mut errors = Vec::new();
-    check_max_length(key, 253, "characters", &mut errors);
+    check_max_length(key, MAX_SUBDOMAIN_BYTES, "characters", &mut errors);
     if key.is_empty() || !key.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b)) {
         errors.push(regex_error(
             "a valid config key must consist of alphanumeric characters, '-', '_' or '.'",
@@ -243,10 +249,9 @@ pub fn env_name(name: &str) -> Vec<String> {
 /// Validates a port name: up to 15 lowercase alphanumerics and dashes, with at least one letter.
 pub fn port_name(name: &str) -> Vec<String> {
     let mut errors = Vec::new();
+    check_max_length(name, MAX_PORT_NAME_BYTES, "characters", &mut errors);
+
     let mut add_error = |text: &str| errors.push(text.to_owned());
-    if name.len() > 15 {
-        add_error("must be no more than 15 characters");
-    }
     if name.is_empty() || !name.bytes().all(|b| is_lower_alphanumeric(b) || b == b'-') {
         add_error("must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)");
     }

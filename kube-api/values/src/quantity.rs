@@ -5,6 +5,10 @@ use std::fmt;
 use std::str::FromStr;
 
 const NANO: i128 = 1_000_000_000;
+/// The power of ten that [`NANO`] is.
+const NANO_DIGITS: i32 = 9;
+/// An `i128` holds 38 digits, and only the first 30 can affect a quantity that does not exceed [`MAX_NANOS`].
+const MAX_SIGNIFICANT_DIGITS: usize = 30;
 /// The largest magnitude a quantity may have; larger ones are capped.
 const MAX_NANOS: i128 = i64::MAX as i128 * NANO;
 
@@ -205,14 +209,16 @@ fn nanos(whole: &str, fraction: &str, suffix: Suffix) -> i128 {
     let Suffix { format, exponent } = suffix;
     let fraction = fraction.trim_end_matches('0');
     let mut digits = whole.bytes().chain(fraction.bytes()).skip_while(|digit| *digit == b'0');
-    // An `i128` holds 38 digits, and only the first 30 can affect a quantity that does not exceed `MAX_NANOS`.
-    let mantissa = digits.by_ref().take(30).fold(0, |sum, digit| sum * 10 + i128::from(digit - b'0'));
+    let significant = digits.by_ref().take(MAX_SIGNIFICANT_DIGITS);
+    let mantissa = significant.fold(0, |sum, digit| sum * 10 + i128::from(digit - b'0'));
     if mantissa == 0 {
         return 0;
     }
+
+    // The magnitude is `mantissa * 10^power_of_ten`, times the suffix.
     let dropped = i32::try_from(digits.count()).unwrap_or(i32::MAX);
     let fraction_digits = i32::try_from(fraction.len()).unwrap_or(i32::MAX);
-    let mut power_of_ten = 9_i32.saturating_add(dropped).saturating_sub(fraction_digits);
+    let mut power_of_ten = NANO_DIGITS.saturating_add(dropped).saturating_sub(fraction_digits);
 
     let mut value = mantissa;
     if format == QuantityFormat::Binary {
@@ -241,6 +247,7 @@ fn scale_by_power_of_ten(value: i128, power_of_ten: i32, is_truncated: bool) -> 
         // The division looks exact only because digits were dropped, so it is rounded up too.
         Some(divisor) if is_truncated && value % divisor == 0 => value / divisor + 1,
         Some(divisor) => div_up(value, divisor),
+        // The divisor exceeds every value, so the quotient rounds up to the smallest unit.
         None => 1,
     }
 }

@@ -41,9 +41,15 @@ pub fn kind_of(name: &str) -> (&str, &str) {
         name if name.contains(STORAGE_CLASS_INFIX) => ("", "persistentvolumeclaims"),
         name if name.ends_with(DEVICE_CLASS_SUFFIX) => ("resource.k8s.io", "resourceclaims"),
         name if LEGACY_COUNTED_RESOURCES.contains(&name) => ("", name),
-        name if name.contains('/') && !name.starts_with("requests.") => ("", ""),
-        _ => ("", "pods"),
+        name if is_compute_resource(name) => ("", "pods"),
+        _ => ("", ""),
     }
+}
+
+/// Whether pods are charged to a quota resource name that no other kind claims. An extended resource, whose name
+/// has a slash, is charged only with the prefix `requests.`.
+fn is_compute_resource(name: &str) -> bool {
+    !name.contains('/') || name.starts_with("requests.")
 }
 
 /// An object's quota usage. A terminated pod is charged only to the object count.

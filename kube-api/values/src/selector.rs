@@ -14,8 +14,40 @@ pub use label::{LabelRequirement, LabelSelector, Operator};
 
 /// An error from parsing a selector. Its message is returned to the client in a 400 BadRequest.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct SelectorError(pub(crate) String);
+#[error(transparent)]
+pub struct SelectorError(ErrorKind);
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+enum ErrorKind {
+    #[error("invalid selector: '{selector}'; can't understand '{term}'")]
+    MissingOperator { selector: String, term: String },
+    #[error("invalid field selector: invalid escape sequence: \\{0}")]
+    InvalidEscape(char),
+    #[error("invalid field selector: invalid escape sequence: \\")]
+    TrailingBackslash,
+    #[error("invalid field selector: unescaped character in value: {0}")]
+    UnescapedCharacter(char),
+
+    #[error("{0:?} is not a valid label selector operator")]
+    UnknownOperator(String),
+    #[error("found '{found}', expected: {expected}")]
+    UnexpectedToken { found: String, expected: &'static str },
+    #[error("found '{found}' expected: '('")]
+    MissingValueList { found: String },
+    #[error("unable to parse requirement: {0}")]
+    Requirement(Box<SelectorError>),
+    /// The validation messages of a label's key and values.
+    #[error("{}", aggregate(.0))]
+    InvalidLabel(Vec<String>),
+}
+
+/// Joins several messages into one, like upstream's aggregate errors.
+fn aggregate(messages: &[String]) -> String {
+    match messages {
+        [only] => only.clone(),
+        several => format!("[{}]", several.join(", ")),
+    }
+}
 
 /// Whether a label or field value, or its absence, satisfies a selector requirement. An unknown operator
 /// never matches.

@@ -175,7 +175,11 @@ impl Reflector {
                 // The task stays in place while it is awaited, since a chunk cannot be requested again.
                 let chunk = prefetch.await;
                 self.prefetch = None;
-                chunk.map_err(|_| ListWatchStopReason::TimedOut)??
+                // A task that panicked or was cancelled gave no answer, so it is retried like a timeout.
+                chunk.map_err(|error| {
+                    tracing::debug!(path = self.source.path(), %error, "the prefetch of a list page did not finish");
+                    ListWatchStopReason::TimedOut
+                })??
             }
             None => {
                 Box::pin(self.source.clone().list_page(token.clone(), self.unpaginated, Vec::new())).await?
@@ -186,6 +190,7 @@ impl Reflector {
         self.text = match chunk {
             ListChunk::Last(text) => text,
             ListChunk::Partial { text, items, rest } => {
+                // The list's kind is read only from the last chunk.
                 self.warnings.on_page("", is_first);
                 self.text = text;
                 self.page = items.into_iter();
@@ -285,6 +290,9 @@ impl Reflector {
     fn handle_stop(&mut self, stop: ListWatchStopReason) -> Option<RawEvent> {
         self.lines = None;
         self.backoff.stopped = true;
+
+        // The request for a first page has no resourceVersion or continue token that could be to blame.
+        let is_first_page = matches!(self.state, ReflectorState::Listing(None));
         match stop.for_path(self.source.path()) {
             ListWatchStopReason::Closed => {}
             ListWatchStopReason::TimedOut => {
@@ -296,18 +304,19 @@ impl Reflector {
                 self.state = ReflectorState::NeedsList;
                 self.backoff.on_relist();
             }
-            ListWatchStopReason::Absent if matches!(self.state, ReflectorState::Listing(None)) => {
+            ListWatchStopReason::Absent if is_first_page => {
                 if self.absent {
                     return None;
                 }
                 self.absent = true;
                 return Some(RawEvent::Absent);
             }
+            // A new list shows whether the kind is still missing.
             ListWatchStopReason::Absent => self.state = ReflectorState::NeedsList,
             ListWatchStopReason::Rejected(error) => {
                 self.warnings.warn_failure(&error);
                 // The API server may have rejected the resourceVersion or the continue token, so relist.
-                if !matches!(self.state, ReflectorState::Listing(None)) {
+                if !is_first_page {
                     self.state = ReflectorState::NeedsList;
                 }
             }

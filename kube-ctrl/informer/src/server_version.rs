@@ -9,6 +9,8 @@ use tokio::time::Instant;
 
 /// How long the version is cached. The API server may be upgraded while its client runs.
 const CACHE_TTL: Duration = Duration::from_secs(600);
+/// The minor version of a server that reports none. It compares as older than every release.
+const UNKNOWN_MINOR: u32 = 0;
 
 /// Caches the API server's minor version.
 #[derive(Debug, Default)]
@@ -40,9 +42,11 @@ impl ServerVersionCache {
         }
 
         let request = http::Request::get("/version").body(Vec::new()).map_err(kube::Error::HttpError)?;
-        let minor = match client.request(request).await {
-            Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => 0,
-            response => parse_minor_version(&response?).unwrap_or(0),
+        let minor = match client.request::<Value>(request).await {
+            Ok(version) => parse_minor_version(&version).unwrap_or(UNKNOWN_MINOR),
+            // The server does not serve its version, or not to this client.
+            Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => UNKNOWN_MINOR,
+            Err(error) => return Err(error),
         };
         *cached = Some(CachedVersion { minor, fetched_at: Instant::now() });
         Ok(minor)

@@ -60,8 +60,10 @@ pub struct Source {
     path: Request,
     labels: Option<String>,
     fields: Option<String>,
+    /// Whether full objects are requested, and not only their metadata.
     whole: bool,
     seed: u64,
+    /// The runtime on which lists are decoded, if not the current one.
     decoders: Option<Handle>,
 }
 

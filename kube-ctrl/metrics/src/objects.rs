@@ -103,7 +103,8 @@ fn row(version: &str, measured: &ObjectUsage, include: IncludeObject) -> Row {
     Row { cells: [name, cpu, memory, window], object }
 }
 
-fn render(kind: &str, api_version: &str, body: impl Serialize) -> Value {
+/// Renders a top-level object from its `kind`, its `apiVersion` and its other fields.
+pub(crate) fn render(kind: &str, api_version: &str, body: impl Serialize) -> Value {
     serde_json::to_value(WithTypeMeta { kind, api_version, body })
         .expect("structs and maps with string keys always serialize")
 }
@@ -253,7 +254,7 @@ struct List<T> {
 
 /// A list's metadata, which is empty because metrics have no resource version.
 #[derive(Serialize)]
-struct ListMeta {}
+pub(crate) struct ListMeta {}
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]

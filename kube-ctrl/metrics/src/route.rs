@@ -4,6 +4,8 @@
 pub(crate) const GROUP: &str = "metrics.k8s.io";
 /// The versions of the group, in order of preference. They have the same fields.
 pub(crate) const VERSIONS: [&str; 2] = ["v1", "v1beta1"];
+/// The versions of the group where `v1` is not served.
+pub(crate) const BETA_VERSIONS: [&str; 1] = ["v1beta1"];
 
 /// The kind of object that metrics are reported for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -21,7 +21,7 @@ use tower::Service;
 use crate::Config;
 use crate::accept::ResponseFormat;
 use crate::objects::{self, ContainerUsage, IncludeObject, ObjectUsage, Usage};
-use crate::route::{GROUP, MetricsApiRoute, MetricsKind, MetricsTarget, VERSIONS};
+use crate::route::{BETA_VERSIONS, GROUP, MetricsApiRoute, MetricsKind, MetricsTarget, VERSIONS};
 use crate::source::{self, NodeOrPod};
 use crate::store::MetricsStore;
 use crate::{discovery, openapi, text};
@@ -88,7 +88,7 @@ impl MetricsServer {
     }
 
     async fn dispatch(&self, parts: &Parts) -> JsonResponseResult {
-        let versions = if self.0.config.serves_v1 { &VERSIONS[..] } else { &VERSIONS[1..] };
+        let versions = if self.0.config.serves_v1 { &VERSIONS[..] } else { &BETA_VERSIONS[..] };
         let Some(route) = MetricsApiRoute::parse(parts.uri.path(), versions) else {
             return Err(error_status(404, "NotFound", "the server could not find the requested resource"));
         };
@@ -196,6 +196,7 @@ fn status_from_error(error: kube::Error) -> Box<Status> {
     }
 }
 
+/// Returns the HTTP status and body for a failure. A `Status` whose code is not that of a failure becomes a 500.
 fn status_response(status: &Status) -> (StatusCode, Value) {
     let code =
         StatusCode::from_u16(status.code).ok().filter(|code| !code.is_success() && !code.is_informational());

@@ -79,7 +79,8 @@ impl AuthenticationFile {
     /// # Errors
     /// Returns a human-readable message if the file is unreadable or invalid.
     pub fn open(path: impl Into<PathBuf>, own: &[String]) -> Result<Self, String> {
-        let watched = WatchedConfigFile::open(path.into(), "authentication")?;
+        let watched =
+            WatchedConfigFile::open(path.into(), "authentication").map_err(|error| error.to_string())?;
         let parsed = AuthenticationConfiguration::from_yaml(watched.text(), own, Clock::system());
         let AuthenticationConfiguration { users, anonymous } =
             parsed.map_err(|error| watched.format_error(error))?;
@@ -120,7 +121,8 @@ impl AuthorizationFile {
     /// # Errors
     /// Returns a human-readable message if the file is unreadable or invalid.
     pub fn open(path: impl Into<PathBuf>) -> Result<Self, String> {
-        let watched = WatchedConfigFile::open(path.into(), "authorization")?;
+        let watched =
+            WatchedConfigFile::open(path.into(), "authorization").map_err(|error| error.to_string())?;
         let parsed = AuthorizationConfiguration::from_yaml(watched.text());
         let authorizers = parsed.map_err(|error| watched.format_error(error))?.authorizers;
         Ok(Self { watched, authorizers })

@@ -30,7 +30,7 @@ use super::change::{ObjectChange, WatchEventType};
 use super::entry::CacheEntry;
 use super::filter::ObjectFilter;
 use super::follow::catch_panic;
-use super::handle::{WatchCache, WatchCacheInner};
+use super::handle::{MIN_READY_REVISION, WatchCache, WatchCacheInner};
 use super::state::WatchStart;
 use super::watcher::{CacheWatcher, WatchMessage};
 use crate::store_lookup::StoreLookup;
@@ -134,11 +134,14 @@ impl WatchCacheInner {
             labels: LabelSelector::default(),
             fields: FieldSelector::default(),
         };
-        let mut watcher = source.cache.watch(everything, WatchStart::Current, false)?;
+        // The source's progress is read from its revision, so bookmarks would add nothing.
+        let wants_bookmarks = false;
+        let mut watcher = source.cache.watch(everything, WatchStart::Current, wants_bookmarks)?;
         let initial: Vec<UnconvertedChange> =
             std::iter::from_fn(|| watcher.next_initial()).filter_map(as_pending_change).collect();
         let entries = self.convert_uncached(source, initial).await?;
-        let revision = watcher.revision.max(1);
+
+        let revision = watcher.revision.max(MIN_READY_REVISION);
         self.state.lock().reset(revision, entries);
         self.state.lock().pack_listed(usize::MAX);
         self.publish_revision(revision);
@@ -180,14 +183,19 @@ impl WatchCacheInner {
         loop {
             // Read the source cache's revision. All changes up to that revision are already in the watcher's queue.
             let revision = *revisions.borrow_and_update();
-            if !drain_watcher(&mut watcher, &mut pending) {
+            let is_watching = drain_watcher(&mut watcher, &mut pending);
+            if !is_watching {
                 return Ok(());
             }
+
+            // Later changes wait for the next round, because the queue may hold only part of their revision.
             let complete =
                 pending.partition_point(|(_, entry): &UnconvertedChange| entry.revision() <= revision);
             let changes: Vec<UnconvertedChange> = pending.drain(..complete).collect();
             self.convert_and_apply(source, changes, revision).await?;
-            if std::mem::take(&mut is_bookmark_due) {
+
+            if is_bookmark_due {
+                is_bookmark_due = false;
                 batches.after_batch(self.state.lock().start_bookmarks());
             }
             tokio::select! {
@@ -228,6 +236,8 @@ impl WatchCacheInner {
             }
         }
         state.advance_to(revision);
+
+        // Enforcing the budget may lock any cache, including this one.
         drop(state);
         self.budget.enforce();
         self.publish_revision(revision);

@@ -5,8 +5,13 @@ use kube_api_schema::scanner::JsonScanner;
 use serde::de::Error;
 use serde_json::Value;
 
-/// The unmatched suffix of a JSON pointer, with the index of its value in the result.
-type PendingPointer<'p> = (&'p str, usize);
+/// A JSON pointer whose leading segments match the scanner's position.
+struct PendingPointer<'p> {
+    /// The unmatched segments, without a leading slash. Empty once the scanner is at the pointer's value.
+    rest: &'p str,
+    /// The index of the pointer's value in the result.
+    slot: usize,
+}
 
 /// Returns the values at the given JSON pointers (RFC 6901, through objects only), with `Null` for missing
 /// ones. Everything else is skipped, because this runs on every change and usually needs only a few fields.
@@ -19,36 +24,47 @@ pub(super) fn extract_values(document: &[u8], pointers: &[&str]) -> serde_json::
     scan_document(&compact, pointers).ok_or_else(|| Error::custom("a selectable field is nested too deeply"))
 }
 
+/// Scans compact JSON. Returns `None` for any other text, and leaves it to the full parser to say what is wrong.
 fn scan_document(document: &[u8], pointers: &[&str]) -> Option<Vec<Value>> {
+    let mut pending = Vec::with_capacity(pointers.len());
+    for (slot, pointer) in pointers.iter().enumerate() {
+        if let Some(rest) = pointer.strip_prefix('/') {
+            pending.push(PendingPointer { rest, slot });
+        }
+    }
+
     let mut scanner = JsonScanner::new(document);
     let mut values = vec![Value::Null; pointers.len()];
-    let pending = pointers.iter().enumerate();
-    let pending: Vec<_> =
-        pending.filter_map(|(slot, pointer)| Some((pointer.strip_prefix('/')?, slot))).collect();
     scan_value(&mut scanner, &pending, &mut values)?;
     if scanner.rest().is_empty() { Some(values) } else { None }
 }
 
+/// Consumes one value, and stores the parts of it that `pending` points to.
 fn scan_value(
     scanner: &mut JsonScanner<'_>,
     pending: &[PendingPointer<'_>],
     values: &mut [Value],
 ) -> Option<()> {
+    // An object after whitespace would be taken for another value, and skipped.
     if scanner.rest().first()?.is_ascii_whitespace() {
         return None;
     }
     if pending.is_empty() || !scanner.rest().starts_with(b"{") {
         return scanner.value_text().map(drop);
     }
+
     let mut has_more = scanner.open(*b"{}")?;
     let mut below = Vec::new();
     while has_more {
         let key = scanner.key()?;
         below.clear();
-        below.extend(
-            pending.iter().filter_map(|(pointer, slot)| Some((strip_segment(pointer, &key)?, *slot))),
-        );
-        if below.iter().any(|(rest, _)| rest.is_empty()) {
+        for pointer in pending {
+            if let Some(rest) = strip_segment(pointer.rest, &key) {
+                below.push(PendingPointer { rest, slot: pointer.slot });
+            }
+        }
+
+        if below.iter().any(|pointer| pointer.rest.is_empty()) {
             store(scanner.parse()?, &below, values)?;
         } else {
             scan_value(scanner, &below, values)?;
@@ -68,12 +84,14 @@ fn strip_segment<'p>(pointer: &'p str, key: &[u8]) -> Option<&'p str> {
     if pointer.as_bytes().starts_with(key) { Some(rest) } else { None }
 }
 
+/// Stores a parsed value for the pointers that end at it, and its parts for those that lead further into it.
 fn store(value: Value, pending: &[PendingPointer<'_>], values: &mut [Value]) -> Option<()> {
-    if let [(_, slot)] = pending {
-        *values.get_mut(*slot)? = value;
+    // A single pointer ends at the value, and can take it without a copy.
+    if let [only] = pending {
+        *values.get_mut(only.slot)? = value;
         return Some(());
     }
-    for (rest, slot) in pending {
+    for PendingPointer { rest, slot } in pending {
         let found = if rest.is_empty() { Some(&value) } else { value.pointer(&format!("/{rest}")) };
         *values.get_mut(*slot)? = found.cloned().unwrap_or_default();
     }

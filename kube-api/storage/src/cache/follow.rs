@@ -20,7 +20,7 @@ use super::bookmarks::BookmarkBatchTimer;
 use super::change::ObjectChange;
 use super::entry::CacheEntry;
 use super::fill::{PACK_BATCH_SIZE, pack_timer};
-use super::handle::WatchCacheInner;
+use super::handle::{MIN_READY_REVISION, NOT_LISTED, WatchCacheInner};
 
 /// The initial and maximum backoff before reconnecting to the store.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
@@ -29,18 +29,24 @@ const MAX_BACKOFF: Duration = Duration::from_secs(1);
 impl WatchCacheInner {
     pub(super) async fn run_reflector(&self) {
         let mut backoff = INITIAL_BACKOFF;
-        let mut last_resumed = 0;
+        // A cache that has not listed yet has nothing to resume.
+        let mut relist_at = NOT_LISTED;
         let mut outage = Outage::default();
         loop {
-            let result = catch_panic(self.list_and_watch(&mut last_resumed, &mut outage)).await;
-            if result.is_err() {
-                // A change may be half applied, so the watch must not resume.
-                last_resumed = self.state.lock().revision;
-            }
-            if self.state.lock().mark_disconnected() {
+            let result = match catch_panic(self.list_and_watch(&mut relist_at, &mut outage)).await {
+                Ok(result) => result,
+                Err(panic) => {
+                    // A change may be half applied, so the watch must not resume.
+                    relist_at = self.state.lock().revision;
+                    Err(panic)
+                }
+            };
+
+            let was_connected = self.state.lock().mark_disconnected();
+            if was_connected {
                 backoff = INITIAL_BACKOFF;
             }
-            if let Err(error) = result.flatten() {
+            if let Err(error) = result {
                 self.report_error(error, &mut outage);
             }
             tokio::time::sleep(backoff).await;
@@ -58,12 +64,14 @@ impl WatchCacheInner {
         }
     }
 
-    /// Resumes the store watch or relists, and then watches until the stream ends. `last_resumed` ensures
-    /// that the watch is resumed only once from each revision, because the same error might recur.
-    async fn list_and_watch(&self, last_resumed: &mut Revision, outage: &mut Outage) -> Result<()> {
+    /// Resumes the store watch or relists, and then watches until the stream ends. A cache that is at the
+    /// revision `relist_at` relists without trying to resume.
+    async fn list_and_watch(&self, relist_at: &mut Revision, outage: &mut Outage) -> Result<()> {
         let revision = self.state.lock().revision;
-        let resumed = if revision == *last_resumed { None } else { self.resume(revision).await? };
-        *last_resumed = revision;
+        let resumed = if revision == *relist_at { None } else { self.resume(revision).await? };
+        // The watch is resumed only once from each revision, because the same error might recur.
+        *relist_at = revision;
+
         let (stream, start_revision) = match resumed {
             Some(stream) => (stream, revision),
             None => self.timed_relist().await?,
@@ -104,8 +112,16 @@ impl WatchCacheInner {
                 self.state.lock().mark_connected();
                 Ok(Some(stream))
             }
+            Ok(_) => {
+                tracing::debug!(kind = %self.kind.kind, revision, "the store's objects differ, so the watch cache relists");
+                Ok(None)
+            }
+            // The watch may still resume once the store is reachable.
             Err(error @ Error::Unavailable(_)) => Err(error),
-            _ => Ok(None),
+            Err(error) => {
+                tracing::debug!(kind = %self.kind.kind, revision, %error, "failed to resume, so the watch cache relists");
+                Ok(None)
+            }
         }
     }
 
@@ -130,9 +146,8 @@ impl WatchCacheInner {
         if range.revision < stream.revision() {
             stream = self.store.watch(self.watch_request().from_revision(range.revision + 1)).await?;
         }
-        // Some stores report revision 0 when empty, but revision 0 means that the cache is not ready, so use
-        // at least 1.
-        self.fill(range.revision.max(1), range.kvs).await?;
+        // Some stores report revision 0 when empty, which would mean that the cache is not ready.
+        self.fill(range.revision.max(MIN_READY_REVISION), range.kvs).await?;
         Ok((stream, range.revision))
     }
 

@@ -26,6 +26,10 @@ use super::state::{WatchCacheState, WatchCacheStats, WatchStart};
 use super::watcher::CacheWatcher;
 use crate::metrics::histogram::{AtomicHistogram, MICROSECOND_SCALE};
 
+/// A cache's revision until its initial list completes.
+pub(super) const NOT_LISTED: Revision = 0;
+/// The lowest revision of a cache that has completed its initial list.
+pub(super) const MIN_READY_REVISION: Revision = NOT_LISTED + 1;
 /// How long a reader waits for the cache to catch up with a revision of the store.
 const FRESHNESS_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a reader waits for the cache's initial list.
@@ -56,8 +60,9 @@ pub(super) struct WatchCacheInner {
     /// The last error that a retry is unlikely to fix, which is passed on to waiting readers.
     pub(super) last_error: watch::Sender<Option<Error>>,
     pub(super) is_history_only: bool,
-    /// The byte limits for the in-memory change history, and for replaying a watch from the store.
+    /// The byte limit for the in-memory change history.
     pub(super) history_bytes: usize,
+    /// The byte limit for replaying a watch from the store, which is 0 for a cache that does not replay.
     pub(super) replay_bytes: usize,
     pub(super) field_watch_replays: Arc<Semaphore>,
     pub(super) budget: WatchMemoryBudget,
@@ -153,13 +158,14 @@ impl WatchCache {
     /// Waits for the initial list.
     pub async fn wait_ready(&self) -> Result<()> {
         if self.0.source.is_some() {
-            return self.wait_for(1).await;
+            // A converted cache has a longer timeout, and a reader makes it retry a failed conversion.
+            return self.wait_for(MIN_READY_REVISION).await;
         }
-        let ready = tokio::time::timeout(READY_TIMEOUT, self.0.wait_for_revision(1)).await;
+        let ready = tokio::time::timeout(READY_TIMEOUT, self.0.wait_for_revision(MIN_READY_REVISION)).await;
         ready.map_err(|_| Error::Unavailable("the watch cache is not ready".to_owned()))?
     }
 
-    /// Returns up to `limit` matching objects.
+    /// Returns up to `limit` matching objects. As in a list request, a limit of 0 returns all of them.
     pub fn list(&self, filter: &ObjectFilter, limit: usize) -> CachedList {
         let mut state = self.0.state.lock();
         let (entries, remaining) = state.list(filter, limit);
@@ -259,7 +265,10 @@ impl WatchCacheInner {
         stop: CancellationToken,
         source: Option<ConversionSource>,
     ) -> Self {
+        // Objects that expire are Events, which are numerous and rarely read.
         let is_history_only = kind.rules.lifecycle().expires && kind.converter().is_none();
+        // A cache that saves memory keeps a short history and replays older changes from the store. A converted
+        // cache cannot, because the store holds another API version.
         let replays = (is_history_only || config.pack_objects) && source.is_none();
         Self {
             kind,
@@ -271,7 +280,7 @@ impl WatchCacheInner {
             state: Mutex::new(WatchCacheState::new(is_history_only, config.pack_objects, memory)),
             undecodable: Mutex::default(),
             progress: Mutex::default(),
-            revision: watch::Sender::new(0),
+            revision: watch::Sender::new(NOT_LISTED),
             last_error: watch::Sender::new(None),
             is_history_only,
             history_bytes: config.watch_ring_bytes / if replays { IN_MEMORY_HISTORY_DIVISOR } else { 1 },

@@ -14,11 +14,11 @@ const MAX_PENDING_BYTES: usize = 8 * 1024 * 1024;
 /// The estimated memory per pending write, excluding its key and object, in bytes.
 const OVERHEAD: usize = 128;
 
-/// Writes that the watch has not delivered yet, by key. Each has its revision and stored bytes, or `None` for
-/// a delete.
+/// The writes that the watch has not delivered yet.
 #[derive(Debug, Default)]
 pub(super) struct PendingWrites {
-    writes: BTreeMap<Bytes, (Revision, Option<Bytes>)>,
+    /// The latest write of each key.
+    writes: BTreeMap<Bytes, PendingWrite>,
     /// The written keys by revision, the order in which the watch delivers them.
     by_revision: BTreeMap<Revision, Bytes>,
     bytes: usize,
@@ -26,22 +26,41 @@ pub(super) struct PendingWrites {
     discarded_through: Revision,
 }
 
-fn size(key: &Bytes, stored: Option<&Bytes>) -> usize {
-    OVERHEAD + key.len() + stored.map_or(0, Bytes::len)
+/// A put or delete of one key.
+#[derive(Debug)]
+pub(super) struct PendingWrite {
+    revision: Revision,
+    /// The stored object, or `None` for a delete.
+    stored: Option<Bytes>,
+}
+
+impl PendingWrite {
+    /// Returns the written object, or `None` for a delete.
+    pub(super) fn object(&self) -> Option<VersionedObject> {
+        self.stored.clone().map(|stored| VersionedObject::new(stored, self.revision))
+    }
+
+    /// Estimates the memory of the write and its key, in bytes.
+    fn size(&self, key: &[u8]) -> usize {
+        OVERHEAD + key.len() + self.stored.as_ref().map_or(0, Bytes::len)
+    }
 }
 
 impl PendingWrites {
     /// Records a write, unless a newer one of the same key is already recorded.
     pub(super) fn record(&mut self, key: Bytes, revision: Revision, stored: Option<Bytes>) {
-        if self.writes.get(&key).is_some_and(|(recorded, _)| *recorded >= revision) {
+        if self.writes.get(&key).is_some_and(|recorded| recorded.revision >= revision) {
             return;
         }
-        self.bytes += size(&key, stored.as_ref());
+
+        let write = PendingWrite { revision, stored };
+        self.bytes += write.size(&key);
         self.by_revision.insert(revision, key.clone());
-        if let Some((recorded, before)) = self.writes.insert(key.clone(), (revision, stored)) {
-            self.by_revision.remove(&recorded);
-            self.bytes = self.bytes.saturating_sub(size(&key, before.as_ref()));
+        if let Some(replaced) = self.writes.insert(key.clone(), write) {
+            self.by_revision.remove(&replaced.revision);
+            self.bytes = self.bytes.saturating_sub(replaced.size(&key));
         }
+
         if self.bytes > MAX_PENDING_BYTES {
             self.discard_all(self.newest_revision());
         }
@@ -61,8 +80,8 @@ impl PendingWrites {
     pub(super) fn advance_to(&mut self, revision: Revision) {
         while let Some(first) = self.by_revision.first_entry().filter(|first| *first.key() <= revision) {
             let key = first.remove();
-            if let Some((_, stored)) = self.writes.remove(&key) {
-                self.bytes = self.bytes.saturating_sub(size(&key, stored.as_ref()));
+            if let Some(delivered) = self.writes.remove(&key) {
+                self.bytes = self.bytes.saturating_sub(delivered.size(&key));
             }
         }
     }
@@ -72,10 +91,9 @@ impl PendingWrites {
         revision >= self.discarded_through
     }
 
-    /// Returns the latest pending write of a key. `Some(None)` is a pending delete.
-    pub(super) fn get(&self, key: &[u8]) -> Option<Option<VersionedObject>> {
-        let (revision, stored) = self.writes.get(key)?;
-        Some(stored.clone().map(|bytes| VersionedObject::new(bytes, *revision)))
+    /// Returns the latest pending write of a key.
+    pub(super) fn get(&self, key: &[u8]) -> Option<&PendingWrite> {
+        self.writes.get(key)
     }
 
     /// Returns whether any key under `prefix` has a pending write.
@@ -96,7 +114,7 @@ mod tests {
         let stored = Bytes::from("new");
         pending.record(key.clone(), 5, Some(stored.clone()));
         pending.record(key.clone(), 4, None);
-        let recorded = pending.get(&key).unwrap().unwrap();
+        let recorded = pending.get(&key).unwrap().object().unwrap();
         assert_eq!(
             (recorded.revision, recorded.stored),
             (5, stored),

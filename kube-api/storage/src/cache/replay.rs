@@ -94,7 +94,8 @@ impl WatchCache {
         state.watch(filter.clone(), start, bookmarks, self.0.queue_limits)
     }
 
-    /// Starts a watch from before the history, in the cheapest way that applies.
+    /// Starts a watch from before the history, in the cheapest way that applies. Returns `None` if none does, in
+    /// which case the client gets the history's `Expired` error and relists, whatever the cause.
     async fn watch_from_store(
         &self,
         filter: &ObjectFilter,
@@ -102,7 +103,7 @@ impl WatchCache {
         bookmarks: bool,
     ) -> Option<CacheWatcher> {
         let precedes_list = after < self.0.state.lock().history.listed_at;
-        let has_relisted = self.0.state.lock().list_count() > 1;
+        let has_relisted = self.0.state.lock().has_relisted();
         // The store may have been restored before a relist, so its earlier changes cannot be trusted then.
         let may_read = if precedes_list { !has_relisted } else { self.0.replay_bytes > 0 };
         if !may_read {

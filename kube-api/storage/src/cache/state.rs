@@ -29,6 +29,9 @@ use super::totals::CachedObjectTotals;
 use super::watcher::{CacheWatcher, WatchMessage};
 use super::weak_entries::WeakCacheEntries;
 
+/// The limit that asks for all objects, as in the `limit` parameter of a list request.
+const NO_LIMIT: usize = 0;
+
 /// The starting point of a watch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WatchStart {
@@ -65,8 +68,8 @@ pub(crate) struct WatchCacheState {
     /// The compressor for objects whose last change has been evicted from the history. `None` if compression
     /// is disabled.
     packer: Option<ValueCompressor>,
-    /// The revision of the last list, and the key from which its objects are still to be compressed.
-    unpacked: Option<(Revision, Bytes)>,
+    /// The objects of the last list that are still to be compressed, if any.
+    unpacked: Option<UnpackedObjects>,
     pub(super) history: ChangeHistory,
     pub(super) weak_entries: WeakCacheEntries,
     dispatcher: WatchDispatcher,
@@ -77,6 +80,13 @@ pub(crate) struct WatchCacheState {
     is_connected: bool,
     is_stopped: bool,
     counts: WatchCacheCounters,
+}
+
+/// The part of a list that has not been compressed yet.
+#[derive(Debug)]
+struct UnpackedObjects {
+    listed_at: Revision,
+    first_key: Bytes,
 }
 
 impl WatchCacheState {
@@ -120,7 +130,7 @@ impl WatchCacheState {
         // A map is built faster and denser from all of its entries at once.
         self.objects = objects.into_iter().collect();
 
-        self.unpacked = Some((revision, Bytes::new()));
+        self.unpacked = Some(UnpackedObjects { listed_at: revision, first_key: Bytes::new() });
         self.terminate_watchers();
         self.counts.lists += 1;
         self.revision = revision;
@@ -137,17 +147,19 @@ impl WatchCacheState {
 
     /// Compresses up to `budget` objects of the last list. Returns whether none is left.
     pub(super) fn pack_listed(&mut self, budget: usize) -> bool {
-        let (Some(packer), Some((listed, from))) = (&mut self.packer, self.unpacked.take()) else {
-            return true;
-        };
-        let mut objects = self.objects.range_mut(from..);
-        // An object that has changed since the list is compressed when its change leaves the history.
-        for (_, entry) in objects.by_ref().take(budget).filter(|(_, entry)| entry.revision() <= listed) {
-            if let Some(packed) = entry.packed(packer) {
+        let Some(UnpackedObjects { listed_at, first_key }) = self.unpacked.take() else { return true };
+        let Some(packer) = &mut self.packer else { return true };
+
+        let mut objects = self.objects.range_mut(first_key..);
+        for (_, entry) in objects.by_ref().take(budget) {
+            // An object that has changed since the list is compressed when its change leaves the history.
+            if entry.revision() <= listed_at
+                && let Some(packed) = entry.packed(packer)
+            {
                 *entry = Arc::new(packed);
             }
         }
-        self.unpacked = objects.next().map(|(key, _)| (listed, key.clone()));
+        self.unpacked = objects.next().map(|(key, _)| UnpackedObjects { listed_at, first_key: key.clone() });
         self.unpacked.is_none()
     }
 
@@ -178,11 +190,16 @@ impl WatchCacheState {
         if self.is_connected { self.get(key) } else { None }
     }
 
+    /// Returns false only if it is certain that no key exists under `prefix`.
     pub(super) fn may_contain_prefix(&self, prefix: &[u8]) -> bool {
+        // Any key may be missing before the initial list, or after pending writes were discarded.
+        let has_listed = self.revision != 0;
+        if !has_listed || !self.pending_writes.is_complete(self.revision) {
+            return true;
+        }
+
         let mut from = self.objects.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded));
-        self.revision == 0
-            || !self.pending_writes.is_complete(self.revision)
-            || self.pending_writes.contains_prefix(prefix)
+        self.pending_writes.contains_prefix(prefix)
             || from.next().is_some_and(|(key, _)| key.starts_with(prefix))
     }
 
@@ -210,7 +227,7 @@ impl WatchCacheState {
             return None;
         }
         match self.pending_writes.get(key) {
-            Some(written) => written,
+            Some(write) => write.object(),
             None => self.objects.get(key).map(|entry| entry.object()),
         }
     }
@@ -265,6 +282,17 @@ impl WatchCacheState {
     /// Returns the number of times that the cache has been filled from a list.
     pub(super) fn list_count(&self) -> u64 {
         self.counts.lists
+    }
+
+    /// Returns whether the cache was filled again after its initial list. The store may have been restored in
+    /// between, so its earlier changes cannot be trusted.
+    pub(super) fn has_relisted(&self) -> bool {
+        self.counts.lists > 1
+    }
+
+    /// Returns whether the cache's contents and history stem from its initial list.
+    pub(super) fn is_from_initial_list(&self) -> bool {
+        self.counts.lists == 1
     }
 
     /// Returns the size in bytes of a full list from this cache. A larger list takes longer to read, so the
@@ -340,7 +368,7 @@ impl WatchCacheState {
     }
 
     /// Returns up to `limit` matching objects, and the number of remaining matches. That number is exact only
-    /// for filters without selectors.
+    /// for filters without selectors. A limit of [`NO_LIMIT`] returns all matches.
     pub(super) fn list(&mut self, filter: &ObjectFilter, limit: usize) -> (Vec<Arc<CacheEntry>>, usize) {
         if let Some(keys) = self.fields.candidates(filter, self.objects.values()) {
             return page(keys.filter_map(|key| self.objects.get(key)), filter, limit);
@@ -361,7 +389,7 @@ impl WatchCacheState {
         let mut after = self.revision;
         match start {
             WatchStart::Current => {
-                let (entries, _) = self.list(&filter, 0);
+                let (entries, _) = self.list(&filter, NO_LIMIT);
                 initial = entries.into_iter().map(WatchMessage::added).collect();
             }
             WatchStart::Now => {}
@@ -390,7 +418,7 @@ fn page<'a>(
 ) -> (Vec<Arc<CacheEntry>>, usize) {
     let below = candidates.take_while(|entry| entry.key.starts_with(&filter.prefix));
     let mut matching = below.filter(|entry| filter.matches(entry));
-    if limit == 0 {
+    if limit == NO_LIMIT {
         return (matching.cloned().collect(), 0);
     }
 

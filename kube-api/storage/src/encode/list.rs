@@ -64,17 +64,27 @@ pub async fn encode_list(
     }
 }
 
-/// Parses a cached object, which is known to be valid JSON.
+/// Parses a cached object. A failure cannot fail the response, whose status has been sent by then.
 fn parse_entry(entry: &CacheEntry) -> Option<Value> {
-    nesting::parse(&entry.bytes()).ok()
+    match nesting::parse(&entry.bytes()) {
+        Ok(object) => Some(object),
+        Err(error) => {
+            tracing::debug!(key = ?entry.key, %error, "failed to parse a cached object, so its list item is null");
+            None
+        }
+    }
 }
 
 /// Encodes the YAML fields that come before and after the items, since keys are sorted by name.
 fn yaml_head_and_tail(fields: &Value, name: &str, count: usize) -> (Vec<u8>, Bytes) {
     let fields = fields.as_object().into_iter().flatten().map(|(key, value)| (key.clone(), value.clone()));
     let (before, after): (Map<_, _>, Map<_, _>) = fields.partition(|(key, _)| key.as_str() < name);
-    let none = if count == 0 { " []" } else { "" };
-    (format!("{}{name}:{none}\n", yaml_fields(before)).into_bytes(), yaml_fields(after).into())
+
+    // A key without items would read as null, and not as an empty list.
+    let empty_list = if count == 0 { " []" } else { "" };
+    let head = format!("{}{name}:{empty_list}\n", yaml_fields(before));
+    let tail = yaml_fields(after);
+    (head.into_bytes(), tail.into())
 }
 
 /// Encodes fields without the `{}` of an empty map.
@@ -83,7 +93,10 @@ fn yaml_fields(fields: Map<String, Value>) -> String {
 }
 
 fn yaml(value: &Value) -> String {
-    let mut text = serde_saphyr::to_string(value).unwrap_or_default();
+    let mut text = serde_saphyr::to_string(value).unwrap_or_else(|error| {
+        tracing::debug!(%error, "failed to encode a part of a list as YAML, so it is left empty");
+        String::new()
+    });
     if !text.ends_with('\n') {
         text.push('\n');
     }

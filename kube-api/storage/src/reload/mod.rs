@@ -27,11 +27,21 @@ pub struct WatchedConfigFile {
     reloads: Arc<ConfigReloadMetrics>,
 }
 
+/// A configuration file cannot be read. The message includes the cause.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {cause}", .path.display())]
+pub struct ConfigReadError {
+    path: PathBuf,
+    cause: std::io::Error,
+}
+
 impl WatchedConfigFile {
     /// Reads a configuration file. `subject` names the configuration in logs and metrics.
-    pub fn open(path: PathBuf, subject: &'static str) -> Result<Self, String> {
-        let text =
-            kube_shared_base::text::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+    pub fn open(path: PathBuf, subject: &'static str) -> Result<Self, ConfigReadError> {
+        let text = match kube_shared_base::text::read(&path) {
+            Ok(text) => text,
+            Err(cause) => return Err(ConfigReadError { path, cause }),
+        };
         let reloads = Arc::new(ConfigReloadMetrics::new(subject, text.as_bytes()));
         Ok(Self { path, text, reloads })
     }

@@ -32,6 +32,7 @@ struct RangeAllocation {
 #[derive(Debug)]
 pub struct NodePortBitmap {
     allocation: RangeAllocation,
+    /// The revision that a compare-and-swap of the bitmap expects. The store takes 0 to mean that there is none.
     revision: Revision,
 }
 
@@ -42,8 +43,10 @@ impl NodePortBitmap {
             let range = format!("{}-{}", range.start(), range.end());
             return Ok(Self { allocation: RangeAllocation { range, data: Vec::new() }, revision: 0 });
         };
-        let allocation =
-            decode(&kv.value).ok_or_else(|| Error::internal(format!("{KEY} is no RangeAllocation")))?;
+        let allocation = decode(&kv.value).map_err(|error| {
+            tracing::debug!(%error, "failed to decode the NodePort bitmap");
+            Error::internal(format!("{KEY} is no RangeAllocation"))
+        })?;
         Ok(Self { allocation, revision: kv.mod_revision })
     }
 
@@ -102,13 +105,26 @@ impl NodePortBitmap {
 }
 
 /// Decodes a `RangeAllocation` from protobuf or JSON. Upstream writes protobuf and reads both.
-fn decode(value: &[u8]) -> Option<RangeAllocation> {
+fn decode(value: &[u8]) -> std::result::Result<RangeAllocation, BitmapDecodeError> {
     if let Some(envelope) = value.strip_prefix(b"k8s\0") {
-        return ProtobufEnvelope::decode(envelope).ok()?.allocation;
+        return ProtobufEnvelope::decode(envelope)?.allocation.ok_or(BitmapDecodeError::EmptyEnvelope);
     }
-    let object = serde_json::from_slice(value).ok()?;
-    Some(RangeAllocation {
-        range: text(&object, "/range").to_owned(),
-        data: STANDARD.decode(text(&object, "/data")).ok()?,
-    })
+
+    let object: serde_json::Value = serde_json::from_slice(value)?;
+    let range = text(&object, "/range").to_owned();
+    let data = STANDARD.decode(text(&object, "/data"))?;
+    Ok(RangeAllocation { range, data })
+}
+
+/// The stored value is not a `RangeAllocation`.
+#[derive(Debug, thiserror::Error)]
+enum BitmapDecodeError {
+    #[error(transparent)]
+    Protobuf(#[from] prost::DecodeError),
+    #[error("the protobuf envelope holds no object")]
+    EmptyEnvelope,
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error(transparent)]
+    Base64(#[from] base64::DecodeError),
 }

@@ -18,6 +18,10 @@ const UPSTREAM_RENAMED_DIRS: [&str; 4] = ["minions", "controllers", "ingress", "
 const NON_OBJECT_DIRS: [&str; 5] = ["health", "level", "masterleases", "peerserverleases", "ranges"];
 const PROTOBUF_MAGIC: &[u8] = b"k8s\0";
 const CBOR_MAGIC: &[u8] = b"\xd9\xd9\xf7";
+/// The number of colons in the prefix that names a value's encryption key, such as `k8s:enc:aescbc:v1:key1:`.
+const ENCRYPTION_PREFIX_COLONS: usize = 5;
+/// The number of slashes in a resource's key prefix, such as `/registry/core/secrets/`.
+const RESOURCE_PREFIX_SLASHES: usize = 4;
 
 /// The key directories directly under `/registry/`. This server uses API groups; upstream uses resource
 /// names, or groups that contain a dot.
@@ -85,9 +89,13 @@ pub(super) struct ValueClass {
 /// The results of the startup scan of the store.
 #[derive(Debug, Default)]
 pub(super) struct StartupScanResults {
+    /// Whether the store has an object under a key that only this server uses.
     has_native: bool,
+    /// The keys in upstream's layout.
     upstream: KeyCategoryCount,
+    /// The keys in neither layout.
     unknown: KeyCategoryCount,
+    /// The keys in this server's layout whose values are protobuf or CBOR.
     binary: KeyCategoryCount,
     /// The keys of an upstream cluster that failed to decode.
     undecodable: Option<FailedKeys<DecodeError>>,
@@ -147,12 +155,13 @@ impl StartupScanResults {
         let encryption = if kv.value.starts_with(b"{") || kv.value.starts_with(PROTOBUF_MAGIC) {
             Bytes::new()
         } else if kv.value.starts_with(ENCRYPTED_PREFIX) {
-            leading_segments(&kv.value, b':', 5)?
+            leading_segments(&kv.value, b':', ENCRYPTION_PREFIX_COLONS)?
         } else {
             return None;
         };
 
-        let class = ValueClass { resource: leading_segments(&kv.key, b'/', 4)?, encryption };
+        let resource = leading_segments(&kv.key, b'/', RESOURCE_PREFIX_SLASHES)?;
+        let class = ValueClass { resource, encryption };
         if self.verified.contains(&class) { None } else { Some(class) }
     }
 
@@ -177,7 +186,7 @@ impl StartupScanResults {
     /// Returns the reason why the server must not start, if any. In a store with this server's objects,
     /// unknown keys and a single protobuf or CBOR value are tolerated.
     pub(super) fn startup_error(&self) -> Option<String> {
-        let tolerated_binary_values = usize::from(self.has_native);
+        let tolerated_binary_values = if self.has_native { 1 } else { 0 };
         let found = if let Some(FailedKeys { keys, first_error }) = &self.undecodable {
             format!("a stock Kubernetes cluster's objects ({keys}: {first_error})")
         } else if self.upstream.count > 0 {

@@ -52,13 +52,8 @@ impl StartupStoreScan<'_> {
                 }
             }
 
-            from = match page.last() {
-                _ if page.len() < PAGE_SIZE => break,
-                Some(last) if last.key.starts_with(EVENTS_START) => Bytes::from_static(EVENTS_END),
-                // A trailing zero byte gives the smallest key after the last one.
-                Some(last) => [&last.key[..], b"\0"].concat().into(),
-                None => break,
-            };
+            let Some(next) = next_page_start(&page) else { break };
+            from = next;
         }
 
         match findings.startup_error() {
@@ -80,4 +75,18 @@ impl StartupStoreScan<'_> {
         };
         findings.record_decryption(class, kv, outcome);
     }
+}
+
+/// Returns the key at which the scan continues after `page`, or `None` if that was the last one.
+fn next_page_start(page: &[KeyValue]) -> Option<Bytes> {
+    if page.len() < PAGE_SIZE {
+        return None;
+    }
+
+    let last = page.last()?;
+    if last.key.starts_with(EVENTS_START) {
+        return Some(Bytes::from_static(EVENTS_END));
+    }
+    // A trailing zero byte gives the smallest key after the last one.
+    Some([&last.key[..], b"\0"].concat().into())
 }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use super::SelectorError;
+use super::{ErrorKind, SelectorError};
 
 /// A single requirement of a field selector.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,7 +33,8 @@ impl FieldSelector {
         let mut requirements = Vec::new();
         for term in split_terms(text).filter(|term| !term.is_empty()) {
             let Some(requirement) = parse_requirement(term)? else {
-                return Err(SelectorError(format!("invalid selector: '{text}'; can't understand '{term}'")));
+                let kind = ErrorKind::MissingOperator { selector: text.to_owned(), term: term.to_owned() };
+                return Err(SelectorError(kind));
             };
             requirements.push(requirement);
         }
@@ -100,22 +101,10 @@ fn unescape(value: &str) -> Result<String, SelectorError> {
         match c {
             '\\' => match chars.next() {
                 Some(c @ ('\\' | ',' | '=')) => out.push(c),
-                Some(c) => {
-                    return Err(SelectorError(format!(
-                        "invalid field selector: invalid escape sequence: \\{c}"
-                    )));
-                }
-                None => {
-                    return Err(SelectorError(
-                        "invalid field selector: invalid escape sequence: \\".to_owned(),
-                    ));
-                }
+                Some(c) => return Err(SelectorError(ErrorKind::InvalidEscape(c))),
+                None => return Err(SelectorError(ErrorKind::TrailingBackslash)),
             },
-            ',' | '=' => {
-                return Err(SelectorError(format!(
-                    "invalid field selector: unescaped character in value: {c}"
-                )));
-            }
+            ',' | '=' => return Err(SelectorError(ErrorKind::UnescapedCharacter(c))),
             c => out.push(c),
         }
     }

@@ -9,7 +9,7 @@ use std::vec::IntoIter;
 use serde_json::Value;
 
 use super::lexer::{SelectorToken, tokenize};
-use super::{SelectorError, compare_integers};
+use super::{ErrorKind, SelectorError, compare_integers};
 use crate::json::{items, text};
 use crate::names;
 
@@ -75,11 +75,8 @@ impl LabelRequirement {
     }
 
     fn validated(self) -> Result<Self, SelectorError> {
-        match self.errors().as_slice() {
-            [] => Ok(self),
-            [one] => Err(SelectorError(one.clone())),
-            many => Err(SelectorError(format!("[{}]", many.join(", ")))),
-        }
+        let errors = self.errors();
+        if errors.is_empty() { Ok(self) } else { Err(SelectorError(ErrorKind::InvalidLabel(errors))) }
     }
 
     /// Returns the messages for an invalid key and invalid values, until they exceed [`MAX_ERROR_BYTES`].
@@ -197,7 +194,7 @@ fn expression_requirement(expression: &Value) -> Result<LabelRequirement, Select
         "NotIn" => Operator::NotIn,
         "Exists" => Operator::Exists,
         "DoesNotExist" => Operator::DoesNotExist,
-        other => return Err(SelectorError(format!("{other:?} is not a valid label selector operator"))),
+        other => return Err(SelectorError(ErrorKind::UnknownOperator(other.to_owned()))),
     };
     let values = items(&expression["values"]).iter().filter_map(Value::as_str).map(str::to_owned).collect();
     Ok(LabelRequirement { key: text(&expression["key"]).to_owned(), operator, values })
@@ -236,8 +233,8 @@ struct LabelSelectorParser {
     tokens: Peekable<IntoIter<SelectorToken>>,
 }
 
-fn unexpected_token(token: &SelectorToken, expected: &str) -> SelectorError {
-    SelectorError(format!("found '{}', expected: {expected}", token.literal()))
+fn unexpected_token(token: &SelectorToken, expected: &'static str) -> SelectorError {
+    SelectorError(ErrorKind::UnexpectedToken { found: token.literal().to_owned(), expected })
 }
 
 impl LabelSelectorParser {
@@ -257,9 +254,11 @@ impl LabelSelectorParser {
                 SelectorToken::Identifier(_) | SelectorToken::Symbol("!") => {}
                 other => return Err(unexpected_token(&other, "!, identifier, or 'end of string'")),
             }
-            let requirement = self.requirement();
-            requirements
-                .push(requirement.map_err(|e| SelectorError(format!("unable to parse requirement: {e}")))?);
+
+            let requirement =
+                self.requirement().map_err(|error| SelectorError(ErrorKind::Requirement(Box::new(error))))?;
+            requirements.push(requirement);
+
             match self.next() {
                 SelectorToken::End => return Ok(requirements),
                 SelectorToken::Symbol(",") => match self.peek() {
@@ -280,8 +279,9 @@ impl LabelSelectorParser {
             SelectorToken::Identifier(key) => key,
             other => return Err(unexpected_token(&other, "identifier")),
         };
+        // Upstream's message has no field path here, which Go prints as `<nil>`.
         if let Some(error) = key_error(&key, "<nil>") {
-            return Err(SelectorError(error));
+            return Err(SelectorError(ErrorKind::InvalidLabel(vec![error])));
         }
         if absent || matches!(self.peek(), SelectorToken::End | SelectorToken::Symbol(",")) {
             let operator = if absent { Operator::DoesNotExist } else { Operator::Exists };
@@ -316,7 +316,9 @@ impl LabelSelectorParser {
     fn values(&mut self) -> Result<BTreeSet<String>, SelectorError> {
         match self.next() {
             SelectorToken::Symbol("(") => {}
-            other => return Err(SelectorError(format!("found '{}' expected: '('", other.literal()))),
+            other => {
+                return Err(SelectorError(ErrorKind::MissingValueList { found: other.literal().to_owned() }));
+            }
         }
         let mut values = BTreeSet::new();
         loop {

@@ -10,7 +10,7 @@ use super::scalar::Scalar;
 impl YamlNode {
     /// Attaches this node's line to an error, unless a child node has already set the line.
     fn with_line<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
-        result.map_err(|error| if error.line == 0 { Error { line: self.line, ..error } } else { error })
+        result.map_err(|error| error.or_at_line(self.line))
     }
 
     fn items(&self) -> Option<&[YamlNode]> {
@@ -56,7 +56,7 @@ impl<'de> Deserializer<'de> for &'de YamlNode {
             YamlNodeKind::Scalar(_, Scalar::Uint(value)) => visitor.visit_u64(*value),
             YamlNodeKind::Scalar(_, Scalar::Float(value)) if value.is_finite() => visitor.visit_f64(*value),
             YamlNodeKind::Scalar(text, Scalar::Float(_)) => {
-                Err(Error::new(0, format!("unsupported value: {text}")))
+                Err(Error::unlocated(format!("unsupported value: {text}")))
             }
             YamlNodeKind::List(items) => SeqDeserializer::new(items.iter()).deserialize_any(visitor),
             YamlNodeKind::Map(entries) => visitor.visit_map(map_deserializer(entries.iter())),

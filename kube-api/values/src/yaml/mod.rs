@@ -25,6 +25,7 @@ mod scalar;
 mod tests;
 
 use std::fmt;
+use std::num::NonZeroU32;
 
 use serde::de::{DeserializeOwned, Deserializer};
 
@@ -79,7 +80,8 @@ impl Document {
     /// Fails if [`Document::parse`] fails, or the input is neither UTF-8 nor UTF-16 with a byte order mark.
     pub fn from_slice(bytes: &[u8]) -> Result<Self, Error> {
         // The decoder's message has the line number.
-        let text = kube_shared_base::text::decode(bytes).map_err(|error| Error::new(0, error.to_string()))?;
+        let text =
+            kube_shared_base::text::decode(bytes).map_err(|error| Error::unlocated(error.to_string()))?;
         Self::parse(&text)
     }
 
@@ -143,8 +145,8 @@ impl Document {
 /// The YAML input is malformed, too large, or does not match the expected type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Error {
-    /// The one-based line number; 0 if unknown.
-    line: u32,
+    /// The one-based line number, if it is known.
+    line: Option<NonZeroU32>,
     kind: ErrorKind,
 }
 
@@ -159,17 +161,26 @@ enum ErrorKind {
 
 impl Error {
     fn new(line: u32, message: impl Into<String>) -> Self {
-        Self { line, kind: ErrorKind::Invalid(message.into()) }
+        Self::unlocated(message).or_at_line(line)
+    }
+
+    fn unlocated(message: impl Into<String>) -> Self {
+        Self { line: None, kind: ErrorKind::Invalid(message.into()) }
     }
 
     fn too_large(line: u32) -> Self {
-        Self { line, kind: ErrorKind::TooLarge }
+        Self { line: NonZeroU32::new(line), kind: ErrorKind::TooLarge }
+    }
+
+    /// Sets the line, unless the error already has one.
+    fn or_at_line(self, line: u32) -> Self {
+        Self { line: self.line.or(NonZeroU32::new(line)), kind: self.kind }
     }
 
     /// Returns the same error without its line number, for a text that the user has not written.
     #[must_use]
     pub fn without_line(&self) -> Self {
-        Self { line: 0, kind: self.kind.clone() }
+        Self { line: None, kind: self.kind.clone() }
     }
 
     /// Whether the input has more nodes than the limit allows.
@@ -182,8 +193,8 @@ impl Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.line {
-            0 => write!(f, "{}", self.kind),
-            line => write!(f, "line {line}: {}", self.kind),
+            None => write!(f, "{}", self.kind),
+            Some(line) => write!(f, "line {line}: {}", self.kind),
         }
     }
 }
@@ -192,6 +203,6 @@ impl std::error::Error for Error {}
 
 impl serde::de::Error for Error {
     fn custom<T: fmt::Display>(message: T) -> Self {
-        Self::new(0, message.to_string())
+        Self::unlocated(message.to_string())
     }
 }

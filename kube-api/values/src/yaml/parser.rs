@@ -185,7 +185,7 @@ fn excessive_aliasing(line: u32, limit: AliasLimit) -> Error {
 fn tag_name(tag: Option<&Tag>, style: ScalarStyle) -> &str {
     match tag {
         Some(tag) if tag.handle() == "tag:yaml.org,2002:" => tag.suffix(),
-        None if style.is_plain() => "",
+        None if style.is_plain() => scalar::UNTAGGED,
         _ => "str",
     }
 }

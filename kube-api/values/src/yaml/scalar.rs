@@ -15,11 +15,14 @@ pub(super) enum Scalar {
     Float(f64),
 }
 
-/// Resolves a scalar by its tag, such as `int`. A plain scalar has the tag `""`.
+/// The tag name of an unquoted scalar without a tag, whose text alone decides its type.
+pub(super) const UNTAGGED: &str = "";
+
+/// Resolves a scalar by its tag, such as `int`. The text must fit a tag that names a type other than a string.
 pub(super) fn resolve(text: &str, tag: &str, line: u32) -> Result<YamlNodeKind, Error> {
     match (tag, resolve_plain(text)) {
-        ("" | "null", None) => Ok(YamlNodeKind::Null),
-        ("", Some(scalar))
+        (UNTAGGED | "null", None) => Ok(YamlNodeKind::Null),
+        (UNTAGGED, Some(scalar))
         | ("bool", Some(scalar @ Scalar::Bool(_)))
         | ("int" | "float", Some(scalar @ (Scalar::Int(_) | Scalar::Uint(_))))
         | ("float", Some(scalar @ Scalar::Float(_)))

@@ -52,9 +52,7 @@ impl EventApi {
                 }
                 change
             }
-            Self::Series => {
-                json!({"series": {"count": entry.count, "lastObservedTime": MicroTime(entry.last)}})
-            }
+            Self::Series => json!({"series": EventSeries::of(entry)}),
         }
     }
 }
@@ -120,25 +118,56 @@ fn core_event<'a>(event: &'a EventRecord, entry: &'a CorrelatedEvent) -> CoreEve
     }
 }
 
-fn series_event(record: &EventRecord, entry: &CorrelatedEvent) -> Value {
-    let mut event = json!({
-        "apiVersion": "events.k8s.io/v1",
-        "kind": "Event",
-        "metadata": {"name": entry.name, "namespace": record.namespace()},
-        "action": record.action,
-        "eventTime": MicroTime(entry.first),
-        "note": truncate(&record.message),
-        "reason": record.reason,
-        "regarding": record.about,
-        "related": record.related,
-        "reportingController": record.component,
-        "reportingInstance": record.instance,
-        "type": record.severity.as_str(),
-    });
-    if entry.count > 1 {
-        event["series"] = EventApi::Series.repeat_patch(record, entry)["series"].take();
+/// An `events.k8s.io/v1` Event for serialization.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct SeriesEvent<'a> {
+    action: &'a str,
+    api_version: &'a str,
+    event_time: MicroTime,
+    kind: &'a str,
+    metadata: EventMetadata<'a>,
+    note: String,
+    reason: &'a str,
+    regarding: &'a ObjectReference,
+    related: Option<&'a ObjectReference>,
+    reporting_controller: &'a str,
+    reporting_instance: &'a str,
+    /// Set once the event has been repeated.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    series: Option<EventSeries>,
+    r#type: &'a str,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct EventSeries {
+    count: i32,
+    last_observed_time: MicroTime,
+}
+
+impl EventSeries {
+    fn of(entry: &CorrelatedEvent) -> Self {
+        Self { count: entry.count, last_observed_time: MicroTime(entry.last) }
     }
-    event
+}
+
+fn series_event<'a>(event: &'a EventRecord, entry: &'a CorrelatedEvent) -> SeriesEvent<'a> {
+    SeriesEvent {
+        action: &event.action,
+        api_version: "events.k8s.io/v1",
+        event_time: MicroTime(entry.first),
+        kind: "Event",
+        metadata: EventMetadata { name: &entry.name, namespace: event.namespace() },
+        note: truncate(&event.message),
+        reason: &event.reason,
+        regarding: &event.about,
+        related: event.related.as_ref(),
+        reporting_controller: &event.component,
+        reporting_instance: &event.instance,
+        series: if entry.count > 1 { Some(EventSeries::of(entry)) } else { None },
+        r#type: event.severity.as_str(),
+    }
 }
 
 /// Truncates a note to the length that the API accepts.

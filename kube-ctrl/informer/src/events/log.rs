@@ -88,6 +88,7 @@ impl EventLog {
             }
             delay = RETRY_DELAY;
         }
+        tracing::debug!(reason = %event.reason, "dropping event after {MAX_ATTEMPTS} failed attempts");
     }
 
     async fn send(&self, event: &EventRecord, entry: &CorrelatedEvent) -> kube::Result<()> {

@@ -43,8 +43,11 @@ pub fn revision_of<K: Resource>(object: &K) -> u64 {
     revision(object.meta().resource_version.as_deref())
 }
 
+/// The revision of a resourceVersion that is absent or not a number, and so cannot be compared.
+const UNKNOWN_REVISION: u64 = 0;
+
 pub(super) fn revision(version: Option<&str>) -> u64 {
-    version.and_then(|version| version.parse().ok()).unwrap_or(0)
+    version.and_then(|version| version.parse().ok()).unwrap_or(UNKNOWN_REVISION)
 }
 
 impl CacheState {
@@ -152,7 +155,8 @@ impl CacheState {
     }
 }
 
-/// Whether a cached object's resourceVersion is at least `revision`.
+/// Whether a cached object's resourceVersion is at least `revision`. A version that cannot be compared counts as
+/// newer, so that it replaces the cached one.
 pub(super) fn is_at_least(cached: &dyn CachedObject, revision: u64) -> bool {
-    revision > 0 && cached.revision() >= revision
+    revision != UNKNOWN_REVISION && cached.revision() >= revision
 }

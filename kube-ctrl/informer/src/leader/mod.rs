@@ -221,9 +221,17 @@ impl Elector {
 
     /// Releases the Lease if possible. After a failure it expires by itself.
     async fn release(&self) {
-        let Ok(Some(lease)) = self.api.get_opt(&self.candidate.name).await else { return };
-        if let Some(lease) = plan::released(&self.candidate, lease, self.candidate.clock.now()) {
-            let _ = self.api.replace(&self.candidate.name, &PostParams::default(), &lease).await;
+        if let Err(error) = self.try_release().await {
+            tracing::debug!(lease = %self.candidate.name, %error, "failed to release the Lease, leaving it to expire");
         }
+    }
+
+    async fn try_release(&self) -> kube::Result<()> {
+        if let Some(lease) = self.api.get_opt(&self.candidate.name).await?
+            && let Some(lease) = plan::released(&self.candidate, lease, self.candidate.clock.now())
+        {
+            self.api.replace(&self.candidate.name, &PostParams::default(), &lease).await?;
+        }
+        Ok(())
     }
 }

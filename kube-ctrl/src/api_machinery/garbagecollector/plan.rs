@@ -9,11 +9,15 @@ use kube::api::PropagationPolicy;
 use serde_json::{Value, json};
 use std::collections::HashSet;
 
+/// How often in each discovery interval an owner is looked up again whose state could not be determined. Its kind
+/// may appear in the next discovery.
+const RETRIES_PER_DISCOVERY: u32 = 3;
+
 pub(super) fn plan(view: &GarbageCollectorReconcileInput) -> Plan {
     // Run the actions independently, so that one failing object does not block the others.
     let plan = Plan::of(vec![Action::Together(view.0.iter().filter_map(item_action).collect())]);
     let has_unresolved = view.0.iter().any(|item| matches!(item, GcClassification::Unresolved));
-    if has_unresolved { plan.again_after(super::DISCOVERY_INTERVAL / 3) } else { plan }
+    if has_unresolved { plan.again_after(super::DISCOVERY_INTERVAL / RETRIES_PER_DISCOVERY) } else { plan }
 }
 
 /// Ends the foreground deletion of an owner that no dependent blocks.

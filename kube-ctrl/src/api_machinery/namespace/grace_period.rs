@@ -10,19 +10,27 @@ use tokio::time::Instant;
 /// objects in it, and `kubectl delete -f` still finds the objects that follow the Namespace in its file.
 const GRACE_PERIOD: Duration = Duration::from_secs(5);
 
-/// The UID of each terminating namespace, and the end of its grace period. That is not derived from the
-/// `deletionTimestamp`, which comes from another machine's clock.
+/// The grace period of each terminating namespace.
 #[derive(Debug, Default)]
-pub(super) struct GracePeriods(Mutex<HashMap<Key, (Option<String>, Instant)>>);
+pub(super) struct GracePeriods(Mutex<HashMap<Key, GracePeriod>>);
+
+#[derive(Debug)]
+struct GracePeriod {
+    /// The namespace's UID, which tells it from an earlier namespace with the same name.
+    uid: Option<String>,
+    /// The end is not derived from the `deletionTimestamp`, which comes from another machine's clock.
+    end: Instant,
+}
 
 impl GracePeriods {
     /// Returns the remaining grace period of a terminating namespace. The first call for its UID starts it.
     pub(super) fn remaining(&self, key: &Key, uid: Option<&str>, now: Instant) -> Duration {
         let mut periods = self.0.lock();
         match periods.get(key) {
-            Some((known, end)) if known.as_deref() == uid => end.saturating_duration_since(now),
+            Some(period) if period.uid.as_deref() == uid => period.end.saturating_duration_since(now),
             _ => {
-                periods.insert(key.clone(), (uid.map(str::to_owned), now + GRACE_PERIOD));
+                let period = GracePeriod { uid: uid.map(str::to_owned), end: now + GRACE_PERIOD };
+                periods.insert(key.clone(), period);
                 GRACE_PERIOD
             }
         }

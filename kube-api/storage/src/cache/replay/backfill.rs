@@ -32,9 +32,12 @@ impl WatchCache {
                 cache.backfill_locked(&filter, after, &mut failures).await;
             }
         });
+        // The outcome is not needed: the caller looks at the history again, and the task logs its failures.
         _ = timeout(READY_TIMEOUT, task).await;
     }
 
+    /// Extends the field's index first, and the changes only if the watch still cannot resume. Another watch's
+    /// backfill may have made both unnecessary while this one waited for the lock.
     async fn backfill_locked(&self, filter: &ObjectFilter, after: Revision, failures: &mut BackfillFailures) {
         let kind = &filter.kind.kind;
         let is_needed = || !self.0.state.lock().history.can_resume(filter, after);
@@ -71,7 +74,7 @@ impl WatchCache {
         timeout(BACKFILL_TIMEOUT, read).await.map_err(|_| expired("reading the store timed out"))??;
 
         let mut state = self.0.state.lock();
-        if state.list_count() != 1 {
+        if !state.is_from_initial_list() {
             return Err(expired("the cache has relisted"));
         }
         state.history.field_index(&filter.kind, field).prepend(earlier, through);
@@ -89,7 +92,8 @@ impl WatchCache {
         timeout(BACKFILL_TIMEOUT, read).await.map_err(|_| expired("reading the store timed out"))??;
 
         let mut state = self.0.state.lock();
-        let is_adjacent = state.list_count() == 1 && state.history.start() == through;
+        // A relist or an eviction during the read would leave a gap between these changes and the history.
+        let is_adjacent = state.is_from_initial_list() && state.history.start() == through;
         if !is_adjacent || !state.history.backfill(after, changes, budget) {
             return Err(expired("the history is full or has advanced"));
         }

@@ -31,6 +31,8 @@ use seed::DekSource;
 
 pub(crate) use error::KmsError;
 
+/// The default of the configuration's `timeout`. Validation rejects a configuration whose own is unusable.
+const DEFAULT_CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// The intervals between KMS status probes, while the plugin is healthy and while it is not.
 const HEALTHY_PROBE_INTERVAL: Duration = Duration::from_secs(60);
 const UNHEALTHY_PROBE_INTERVAL: Duration = Duration::from_secs(10);
@@ -71,7 +73,7 @@ impl KmsProvider {
         }
 
         let name = config.name.clone();
-        let timeout = kms_timeout(config).unwrap_or(Duration::from_secs(3));
+        let timeout = kms_timeout(config).unwrap_or(DEFAULT_CALL_TIMEOUT);
         let provider = Arc::new(Self {
             prefix: format!("k8s:enc:kms:v2:{name}:"),
             client: KmsClient::new(&config.endpoint, timeout)?,

@@ -114,7 +114,7 @@ impl SignerClient {
 fn count<T>(calls: &CallsByCode, result: Result<T, GrpcError>) -> Result<T, GrpcError> {
     let code = match &result {
         Ok(_) => "OK".to_owned(),
-        Err(error) => error.code.clone(),
+        Err(error) => error.code_name(),
     };
     calls.get_or_create(&[("code", code)]).inc();
     result
