@@ -10,6 +10,9 @@ use crate::{Error, Result};
 
 /// The longest name of a network interface, in bytes.
 const MAX_INTERFACE_NAME_LEN: usize = 15;
+/// By default, a namespace gets one dataplane entry for each this many bytes of memory, up to the maximum.
+const MEMORY_PER_ENTRY: u64 = 8 << 10;
+const MAX_DEFAULT_ENTRIES: usize = 1 << 21;
 
 /// The configuration for compiling Service rules and syncing them to the dataplane.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,7 +78,7 @@ impl Default for Config {
             ignores_external_ips: false,
             min_sync_period: Duration::from_millis(10),
             retry_period: Duration::from_secs(1),
-            namespace_entries: memory_share(8 << 10).min(1 << 21),
+            namespace_entries: memory_share(MEMORY_PER_ENTRY).min(MAX_DEFAULT_ENTRIES),
         }
     }
 }

@@ -22,6 +22,12 @@ const FLAGS_OFFSET: usize = 6;
 const SEQUENCE_OFFSET: usize = 8;
 const PORT_ID_OFFSET: usize = 12;
 
+/// Length of `nfgenmsg` and of `genlmsghdr`, in bytes.
+const SUBSYSTEM_HEADER_LEN: usize = 4;
+/// Messages are padded to a multiple of this many bytes (`NLMSG_ALIGNTO`).
+const ALIGNMENT: usize = 4;
+
+// The types of the messages that enclose a transaction (`NFNL_MSG_*`).
 const BATCH_BEGIN: u16 = 0x10;
 const BATCH_END: u16 = 0x11;
 
@@ -79,7 +85,7 @@ impl NetlinkBatch {
     /// Appends a netfilter message.
     pub fn message(&mut self, header: MessageHeader, fill: impl FnOnce(&mut AttributeWriter<'_>)) {
         self.raw_message(header.kind, header.flags, |out| {
-            out.raw(&[header.family, 0, 0, 0]);
+            out.raw(&netfilter_header(header.family, 0));
             fill(out);
         });
     }
@@ -115,8 +121,8 @@ impl NetlinkBatch {
     }
 
     fn push_marker(&mut self, kind: u16, subsystem: u16) {
-        let [high, low] = subsystem.to_be_bytes();
-        self.raw_message(kind, 0, |out| out.raw(&[0, 0, high, low]));
+        const AF_UNSPEC: u8 = 0;
+        self.raw_message(kind, 0, |out| out.raw(&netfilter_header(AF_UNSPEC, subsystem)));
     }
 
     fn open(&mut self, kind: u16, extra_flags: u16) -> usize {
@@ -137,8 +143,16 @@ impl NetlinkBatch {
     fn close(&mut self, start: usize) {
         let length = u32::try_from(self.buffer.len() - start).unwrap_or(u32::MAX);
         self.buffer[start..start + 4].copy_from_slice(&length.to_ne_bytes());
-        self.buffer.resize(self.buffer.len().next_multiple_of(4), 0);
+        self.buffer.resize(self.buffer.len().next_multiple_of(ALIGNMENT), 0);
     }
+}
+
+/// Encodes an `nfgenmsg`. Only the markers of a transaction use `resource_id`, to name their subsystem.
+#[inline]
+fn netfilter_header(family: u8, resource_id: u16) -> [u8; SUBSYSTEM_HEADER_LEN] {
+    const NFNETLINK_V0: u8 = 0;
+    let [high, low] = resource_id.to_be_bytes();
+    [family, NFNETLINK_V0, high, low]
 }
 
 /// One netlink message of a received datagram.
@@ -160,7 +174,7 @@ impl<'a> NetlinkMessage<'a> {
 
     /// Returns the attributes of a netfilter or generic netlink message, which follow a four-byte header.
     pub fn attributes(self) -> &'a [u8] {
-        self.payload().get(4..).unwrap_or_default()
+        self.payload().get(SUBSYSTEM_HEADER_LEN..).unwrap_or_default()
     }
 }
 
@@ -172,7 +186,7 @@ pub fn messages(mut datagram: &[u8]) -> impl Iterator<Item = NetlinkMessage<'_>>
 
         // A message truncated at the end of the buffer still has a readable header.
         let bytes = datagram.get(..length).unwrap_or(datagram);
-        datagram = datagram.get(length.next_multiple_of(4)..).unwrap_or_default();
+        datagram = datagram.get(length.next_multiple_of(ALIGNMENT)..).unwrap_or_default();
         Some(NetlinkMessage {
             kind: u16::from_ne_bytes([header[TYPE_OFFSET], header[TYPE_OFFSET + 1]]),
             sequence: read_u32(header, SEQUENCE_OFFSET),

@@ -84,8 +84,16 @@ pub async fn run(
 
 struct VirtualIpAnnouncer {
     sockets: VirtualIpSockets,
-    addresses: BTreeMap<IpAddr, (EthernetSubnet, ElectionState)>,
+    addresses: BTreeMap<IpAddr, Election>,
+    /// The offered addresses whose first election is over.
     settled: BTreeSet<IpAddr>,
+}
+
+/// This machine's part in the election for one virtual IP.
+struct Election {
+    /// The interface whose subnet contains the address.
+    link: EthernetSubnet,
+    state: ElectionState,
 }
 
 impl VirtualIpAnnouncer {
@@ -99,12 +107,15 @@ impl VirtualIpAnnouncer {
                 self.settled.insert(*address);
                 continue;
             };
-            let state =
-                before.remove(address).map_or(ElectionState::Standby(Instant::now()), |(_, state)| state);
-            self.addresses.insert(*address, (*link, state));
+            let state = match before.remove(address) {
+                Some(election) => election.state,
+                None => ElectionState::Standby(Instant::now()),
+            };
+            self.addresses.insert(*address, Election { link: *link, state });
         }
 
-        for (address, (link, state)) in before {
+        // The remaining addresses are not offered anymore, or their subnet is gone.
+        for (address, Election { link, state }) in before {
             if state.is_holding() {
                 release(&self.sockets, &link, address);
             }
@@ -124,7 +135,7 @@ impl VirtualIpAnnouncer {
         }
 
         let mut has_won = false;
-        for (address, (link, state)) in &mut self.addresses {
+        for (address, Election { link, state }) in &mut self.addresses {
             let was_holding = state.is_holding();
             *state = state.on_tick(link.mac, *address, now);
             if !was_holding && state.is_holding() {
@@ -136,7 +147,7 @@ impl VirtualIpAnnouncer {
     }
 
     fn on_claim(&mut self, other: MacAddress, address: IpAddr, now: Instant) {
-        let Some((link, state)) = self.addresses.get_mut(&address) else { return };
+        let Some(Election { link, state }) = self.addresses.get_mut(&address) else { return };
         if link.mac == other {
             return;
         }
@@ -157,7 +168,7 @@ impl VirtualIpAnnouncer {
     fn claim(&mut self, now: Instant) -> io::Result<()> {
         let mut result = Ok(());
         let mut by_link = BTreeMap::<MacAddress, (&EthernetSubnet, Vec<IpAddr>)>::new();
-        for (address, (link, state)) in &self.addresses {
+        for (address, Election { link, state }) in &self.addresses {
             if !state.is_holding() {
                 continue;
             }

@@ -10,6 +10,13 @@ use ipnet::IpNet;
 use crate::limits::{memory_share, open_file_limit};
 use crate::{Error, Result};
 
+/// By default, the cache gets one entry for each this many bytes of memory, up to the maximum.
+const MEMORY_PER_CACHE_ENTRY: u64 = 128 << 10;
+const MAX_DEFAULT_CACHE_ENTRIES: usize = 10_000;
+/// By default, a namespace gets one record for each this many bytes of memory, up to the maximum.
+const MEMORY_PER_RECORD: u64 = 16 << 10;
+const MAX_DEFAULT_RECORDS: usize = 1 << 20;
+
 /// The configuration of the cluster DNS server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
@@ -84,11 +91,11 @@ impl Default for Config {
             ttl: 30,
             upstream_timeout: Duration::from_secs(2),
             in_flight: (open_file_limit() / 8).clamp(1, 1000),
-            cache_entries: memory_share(128 << 10).min(10_000),
+            cache_entries: memory_share(MEMORY_PER_CACHE_ENTRY).min(MAX_DEFAULT_CACHE_ENTRIES),
             cache_ttl: Duration::from_secs(30),
             connections: (open_file_limit() / 16).clamp(1, 256),
             idle_timeout: Duration::from_secs(10),
-            namespace_records: memory_share(16 << 10).min(1 << 20),
+            namespace_records: memory_share(MEMORY_PER_RECORD).min(MAX_DEFAULT_RECORDS),
         }
     }
 }

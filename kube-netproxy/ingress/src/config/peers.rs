@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use serde_json::{Value, json};
+use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions, EndpointHints, ForNode};
 
 /// The maximum number of addresses in a Gateway's status, minus one for its dedicated address.
 const MAX_ADDRESSES: usize = 15;
@@ -48,7 +48,7 @@ impl Peers {
     }
 
     /// Returns the replicas as the `endpoints` of an EndpointSlice, in the IP family of `family_of`.
-    pub(crate) fn endpoints(&self, family_of: IpAddr) -> Value {
+    pub(crate) fn endpoints(&self, family_of: IpAddr) -> Vec<Endpoint> {
         let endpoints = self.nodes.iter().filter_map(|(node, peer)| peer.endpoint(node, family_of));
         endpoints.take(MAX_ENDPOINTS).collect()
     }
@@ -60,15 +60,18 @@ impl Peer {
     }
 
     /// Returns the replica as an endpoint, or `None` if it has no address in the IP family of `family_of`.
-    fn endpoint(&self, node: &str, family_of: IpAddr) -> Option<Value> {
+    fn endpoint(&self, node: &str, family_of: IpAddr) -> Option<Endpoint> {
         let address = self.addresses.iter().find(|address| address.is_ipv4() == family_of.is_ipv4())?;
 
         // The hint makes each node use its own proxy, so the ports need not be open to other nodes.
-        Some(json!({
-            "addresses": [address],
-            "conditions": {"ready": self.ready},
-            "nodeName": node,
-            "hints": {"forNodes": [{"name": node}]},
-        }))
+        let hints =
+            EndpointHints { for_nodes: Some(vec![ForNode { name: node.to_owned() }]), for_zones: None };
+        Some(Endpoint {
+            addresses: vec![address.to_string()],
+            conditions: Some(EndpointConditions { ready: Some(self.ready), ..EndpointConditions::default() }),
+            node_name: Some(node.to_owned()),
+            hints: Some(hints),
+            ..Endpoint::default()
+        })
     }
 }

@@ -9,9 +9,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Service;
-use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::api::discovery::v1::{Endpoint, EndpointPort, EndpointSlice};
 use kube_ctrl_informer::Key;
-use serde_json::{Value, json};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{debug, warn};
@@ -21,7 +20,7 @@ use super::writer::ApiWriter;
 use crate::config::{Config, ForwardedPort};
 use crate::forwarding::upstream::BoxError;
 use crate::protocol::listener_key::{ListenerKey, SharedListenerPorts, SocketProtocol};
-use crate::resources::service::ip_family;
+use crate::resources::service::{endpoint_port, endpoint_slice};
 use crate::routing::certificates::{CertificateResolver, CertificateSource, HostCertificates};
 use crate::routing::gateway::{GatewayService, ListenerPath};
 use crate::server::listen::ProxyServer;
@@ -29,6 +28,8 @@ use crate::server::listen::ProxyServer;
 /// The namespace and name of the EndpointSlice that lists all of the proxy's sockets.
 const PUBLISHED_NAMESPACE: &str = "kube-system";
 const PUBLISHED_NAME: &str = "cluster-ingress";
+/// The `managed-by` label of that EndpointSlice.
+const PUBLISHED_MANAGER: &str = "cluster";
 /// The maximum number of ports in an EndpointSlice.
 const MAX_PUBLISHED_PORTS: usize = 100;
 /// The port number that lets the kernel choose.
@@ -74,7 +75,7 @@ impl GatewayListeners {
         &mut self,
         desired: &[GatewayService],
         existing: &[Arc<Service>],
-        endpoints: &Value,
+        endpoints: &[Endpoint],
         writer: &ApiWriter,
     ) -> bool {
         self.close_unused(desired);
@@ -127,29 +128,16 @@ impl GatewayListeners {
         &self,
         shared: SharedListenerPorts,
         informers: &IngressInformers,
-        endpoints: &Value,
+        endpoints: &[Endpoint],
         writer: &ApiWriter,
     ) -> bool {
         let ports = self.published_ports(shared);
-        let slices = informers.caches.find(PUBLISHED_NAMESPACE, PUBLISHED_NAME).slices;
-        if slices.iter().any(|slice| json!(slice.ports) == ports && json!(slice.endpoints) == *endpoints) {
+        let slice = endpoint_slice(PUBLISHED_NAME, PUBLISHED_MANAGER, self.ip, ports, endpoints);
+
+        let stored = informers.caches.find(PUBLISHED_NAMESPACE, PUBLISHED_NAME).slices;
+        if stored.iter().any(|stored| stored.ports == slice.ports && stored.endpoints == slice.endpoints) {
             return true;
         }
-
-        let slice = json!({
-            "apiVersion": "discovery.k8s.io/v1",
-            "kind": "EndpointSlice",
-            "metadata": {
-                "name": PUBLISHED_NAME,
-                "labels": {
-                    "kubernetes.io/service-name": PUBLISHED_NAME,
-                    "endpointslice.kubernetes.io/managed-by": "cluster",
-                },
-            },
-            "addressType": ip_family(self.ip),
-            "ports": ports,
-            "endpoints": endpoints,
-        });
 
         let key = Key::new(PUBLISHED_NAMESPACE, PUBLISHED_NAME);
         if let Err(error) = writer.apply::<EndpointSlice>(&key, slice).await {
@@ -160,25 +148,23 @@ impl GatewayListeners {
     }
 
     /// Returns all sockets as the `ports` of an EndpointSlice, each named after its client-facing port.
-    fn published_ports(&self, shared: SharedListenerPorts) -> Value {
+    fn published_ports(&self, shared: SharedListenerPorts) -> Vec<EndpointPort> {
         let mut ports = Vec::new();
         if let Some(port) = shared.http {
-            ports.push(json!({"name": "http", "port": port, "protocol": "TCP"}));
+            ports.push(endpoint_port("http".to_owned(), port, "TCP"));
         }
         if let Some(port) = shared.https {
-            ports.push(json!({"name": "https", "port": port, "protocol": "TCP"}));
+            ports.push(endpoint_port("https".to_owned(), port, "TCP"));
         }
 
         for (listener_key, socket) in &self.open {
             // Several Gateways may have the same client-facing port, so the socket's port makes the name unique.
             let name = format!("{}-{}", listener_key.port_name(), socket.port);
-            ports.push(
-                json!({"name": name, "port": socket.port, "protocol": listener_key.protocol.transport()}),
-            );
+            ports.push(endpoint_port(name, socket.port, listener_key.protocol.transport()));
         }
 
         ports.truncate(MAX_PUBLISHED_PORTS);
-        Value::Array(ports)
+        ports
     }
 
     fn close_unused(&mut self, desired: &[GatewayService]) {
@@ -219,7 +205,7 @@ impl GatewayListeners {
         &mut self,
         service: &GatewayService,
         assigned_ports: &BTreeSet<u16>,
-        endpoints: &Value,
+        endpoints: &[Endpoint],
         writer: &ApiWriter,
     ) -> Result<(), BoxError> {
         let mut target_ports = Vec::new();

@@ -1,6 +1,7 @@
 //! The proxy's API writes: statuses, and the Services and EndpointSlices of Gateways.
 
 use std::collections::HashMap;
+use std::fmt::Debug;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +10,8 @@ use k8s_openapi::api::networking::v1::Ingress;
 use kube::api::{ApiResource, DeleteParams, DynamicObject, Patch, PatchParams};
 use kube::{Api, Client, Resource};
 use kube_ctrl_informer::Key;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 use tokio::time::{Instant, timeout};
 
 use crate::routing::gateway::{FIELD_MANAGER, StatusUpdate};
@@ -30,10 +32,10 @@ impl ApiWriter {
     }
 
     /// Creates or updates an object by server-side apply, taking over any conflicting fields.
-    pub(crate) async fn apply<K: Resource<DynamicType = ()>>(
+    pub(crate) async fn apply<K: Resource<DynamicType = ()> + Serialize + Debug>(
         &self,
         key: &Key,
-        object: Value,
+        object: K,
     ) -> kube::Result<()> {
         let params = PatchParams::apply(FIELD_MANAGER).force();
         self.api_for::<K>(key).patch(&key.name, &params, &Patch::Apply(object)).await?;

@@ -21,7 +21,7 @@ use super::upstream::{BandwidthLimit, UpstreamBody, UpstreamError, UpstreamRespo
 use crate::backends::backend::Backend;
 use crate::forwarding::upstream::tunnel;
 use crate::protocol::header_edits::HeaderEdits;
-use crate::protocol::headers::{convert_http_version, requested_upgrade, strip_hop_by_hop};
+use crate::protocol::headers::{InvalidHead, convert_http_version, requested_upgrade, strip_hop_by_hop};
 use crate::protocol::request_target::RequestAuthority;
 
 /// The settings for proxying one request to a backend.
@@ -94,10 +94,15 @@ impl<'a> UpstreamRequest<'a> {
         let protocol = requested_upgrade(&request);
         let upgrade = if protocol.is_some() { Some(hyper::upgrade::on(&mut request)) } else { None };
         let (mut head, body) = request.into_parts();
-        if head.method == Method::CONNECT || self.rewrite_head(&mut head, protocol, backend).is_none() {
-            return text_response(StatusCode::BAD_REQUEST, "the request cannot be proxied");
+        if head.method == Method::CONNECT {
+            return cannot_be_proxied();
+        }
+        if let Err(error) = self.rewrite_head(&mut head, protocol, backend) {
+            tracing::debug!(%error, "refusing a request whose head cannot be sent to the backend");
+            return cannot_be_proxied();
         }
 
+        // An `UpstreamError` does not tell an oversized body from other failures, so the body reports that itself.
         let (body, exceeded) = upstream_body(body, self.mirrors, self.body_limit);
         let request = Request::from_parts(head, body);
         match self.client_info.pool.send(backend, self.first_endpoint, request, self.response_timeout).await {
@@ -113,16 +118,16 @@ impl<'a> UpstreamRequest<'a> {
         }
     }
 
-    /// Prepares the head for the endpoint. Returns `None` if its host is invalid.
+    /// Prepares the head for the endpoint.
     fn rewrite_head(
         &self,
         head: &mut request::Parts,
         upgrade: Option<HeaderValue>,
         backend: &Backend,
-    ) -> Option<()> {
+    ) -> Result<(), InvalidHead> {
         set_forwarding_headers(&mut head.headers, self.client_info, self.authority);
         if let Some(host_override) = self.host_override {
-            head.headers.insert(HOST, host_override.parse().ok()?);
+            head.headers.insert(HOST, HeaderValue::from_str(host_override)?);
         }
         for edits in self.edits {
             edits.apply_to_request(&mut head.headers);
@@ -150,6 +155,10 @@ pub(crate) fn error_response(error: UpstreamError) -> ProxyResponse {
         }
     };
     text_response(status, message)
+}
+
+fn cannot_be_proxied() -> ProxyResponse {
+    text_response(StatusCode::BAD_REQUEST, "the request cannot be proxied")
 }
 
 fn payload_too_large() -> ProxyResponse {

@@ -92,16 +92,28 @@ pub(crate) fn remove_matching(headers: &mut HeaderMap, mut is_unwanted: impl FnM
     }
 }
 
-/// Converts a request head to the endpoint's HTTP version. Returns `None` if its host is invalid.
-pub(crate) fn convert_http_version(head: &mut request::Parts, to_http2: bool) -> Option<()> {
+/// The reason why a request head cannot be sent to an endpoint.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum InvalidHead {
+    #[error("the request has no host")]
+    MissingHost,
+    #[error("the host and path form no valid URI: {0}")]
+    Uri(#[from] http::Error),
+    #[error(transparent)]
+    HeaderValue(#[from] http::header::InvalidHeaderValue),
+}
+
+/// Converts a request head to the endpoint's HTTP version.
+pub(crate) fn convert_http_version(head: &mut request::Parts, to_http2: bool) -> Result<(), InvalidHead> {
     let from = std::mem::replace(&mut head.version, Version::HTTP_11);
     // The other extensions stay, since one holds the original case of the header names.
     head.extensions.remove::<OnUpgrade>();
     if to_http2 {
         // gRPC requires `TE: trailers`, and HTTP/2 always supports trailers.
         head.headers.insert(TE, HeaderValue::from_static("trailers"));
-        let uri = Uri::builder().scheme(Scheme::HTTP).authority(head.headers.remove(HOST)?.as_bytes());
-        head.uri = uri.path_and_query(path_and_query(&head.uri)).build().ok()?;
+        let host = head.headers.remove(HOST).ok_or(InvalidHead::MissingHost)?;
+        let uri = Uri::builder().scheme(Scheme::HTTP).authority(host.as_bytes());
+        head.uri = uri.path_and_query(path_and_query(&head.uri)).build()?;
     } else if head.uri.authority().is_some() {
         head.uri = path_and_query(&head.uri).into();
     }
@@ -109,9 +121,9 @@ pub(crate) fn convert_http_version(head: &mut request::Parts, to_http2: bool) ->
         // HTTP/2 clients may send each cookie as a separate header, but HTTP/1.1 allows only one line (RFC
         // 9113, 8.2.3).
         let cookies: Vec<_> = head.headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes).collect();
-        head.headers.insert(COOKIE, HeaderValue::from_bytes(&cookies.join(&b"; "[..])).ok()?);
+        head.headers.insert(COOKIE, HeaderValue::from_bytes(&cookies.join(&b"; "[..]))?);
     }
-    Some(())
+    Ok(())
 }
 
 fn path_and_query(uri: &Uri) -> PathAndQuery {

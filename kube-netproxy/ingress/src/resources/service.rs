@@ -1,11 +1,14 @@
 //! Services and their ports.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Service, ServicePort};
-use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::api::discovery::v1::{Endpoint, EndpointPort, EndpointSlice};
 use k8s_openapi::api::networking::v1::{IngressServiceBackend, ServiceBackendPort};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube_ctrl_informer::Field;
 
 /// The result of looking up a Service.
 #[derive(Debug, Default)]
@@ -45,6 +48,39 @@ pub(crate) fn is_tcp(port: &ServicePort) -> bool {
 /// Returns an address's family, as Services and EndpointSlices spell it.
 pub(crate) fn ip_family(ip: IpAddr) -> &'static str {
     if ip.is_ipv4() { "IPv4" } else { "IPv6" }
+}
+
+/// Builds the EndpointSlice of the Service `name`, with the same name and in the IP family of `family_of`.
+pub(crate) fn endpoint_slice(
+    name: &str,
+    managed_by: &str,
+    family_of: IpAddr,
+    ports: Vec<EndpointPort>,
+    endpoints: &[Endpoint],
+) -> EndpointSlice {
+    let labels = BTreeMap::from([
+        ("kubernetes.io/service-name".to_owned(), name.to_owned()),
+        ("endpointslice.kubernetes.io/managed-by".to_owned(), managed_by.to_owned()),
+    ]);
+    let mut slice = EndpointSlice {
+        metadata: ObjectMeta { name: Some(name.to_owned()), labels: Some(labels), ..ObjectMeta::default() },
+        address_type: ip_family(family_of).to_owned(),
+        ports: Some(ports),
+        ..EndpointSlice::default()
+    };
+
+    // The field is an `Option` only in some of the supported Kubernetes versions.
+    slice.endpoints.given_mut().extend_from_slice(endpoints);
+    slice
+}
+
+pub(crate) fn endpoint_port(name: String, number: u16, protocol: &str) -> EndpointPort {
+    EndpointPort {
+        name: Some(name),
+        port: Some(number.into()),
+        protocol: Some(protocol.to_owned()),
+        app_protocol: None,
+    }
 }
 
 fn refers_to(reference: &ServiceBackendPort, port: &ServicePort) -> bool {

@@ -39,6 +39,15 @@ const MAX_CONCURRENT_STREAMS: u32 = 128;
 /// hyper panics if the limit on its HTTP/1.1 buffer is lower than this.
 const MIN_HTTP1_BUFFER_BYTES: usize = 8192;
 
+/// The reason why the proxy stopped waiting for a client that has sent no request yet.
+#[derive(Debug, thiserror::Error)]
+enum Interrupted {
+    #[error("shutting down")]
+    ShuttingDown,
+    #[error(transparent)]
+    TimedOut(tokio::time::error::Elapsed),
+}
+
 impl ClientConnection {
     /// Serves the connection to its end. The steps that few connections take are boxed, so that they do not inflate
     /// the future of every connection.
@@ -82,9 +91,12 @@ impl ClientConnection {
     }
 
     /// Runs a step that waits for the client. It ends with the idle timeout, or when the connection is evicted.
-    async fn before_first_request<T>(&self, step: impl Future<Output = T>) -> Result<T, BoxError> {
+    async fn before_first_request<T>(&self, step: impl Future<Output = T>) -> Result<T, Interrupted> {
         let step = pin!(timeout(self.forwarder.config.idle_timeout, step));
-        Ok(self.shutdown.run_until_cancelled(step).await.ok_or("shutting down")??)
+        match self.shutdown.run_until_cancelled(step).await {
+            Some(result) => result.map_err(Interrupted::TimedOut),
+            None => Err(Interrupted::ShuttingDown),
+        }
     }
 
     async fn read_proxy_header(&mut self, stream: &mut TcpStream) -> Result<(), BoxError> {

@@ -72,6 +72,7 @@ impl RequestForwarder {
         *self.loaded.borrow()
     }
 
+    /// Waits for the first routes, but at most for [`STARTUP_TIMEOUT`], after which unmatched requests get 503.
     pub(crate) async fn wait_for_routes(&self) {
         _ = timeout(STARTUP_TIMEOUT, self.loaded.subscribe().wait_for(|loaded| *loaded)).await;
     }
@@ -297,26 +298,33 @@ impl RequestForwarder {
             let is_exempt = is_challenge && *guard.namespace == *target.namespace;
             let is_encrypted = is_https || is_exempt;
             let authorization = authorization.as_ref();
-            match guard.admit(access::AccessRequest { client, host, is_encrypted, authorization }).await {
-                Ok(()) | Err(AccessDenied::Unauthorized(_)) if is_preflight => continue,
-                Err(AccessDenied::Unauthorized(_)) if is_exempt => {}
-                Err(denial) => {
+            let access_request = access::AccessRequest { client, host, is_encrypted, authorization };
+            if let Err(denial) = guard.admit(access_request).await {
+                // Preflights and challenges may lack credentials, but any other denial applies to them too.
+                let is_waived =
+                    matches!(denial, AccessDenied::Unauthorized(_)) && (is_preflight || is_exempt);
+                if !is_waived {
+                    let requested_host = requested.authority.host();
                     return Err(self
-                        .denial_response(denial, requested.authority.host(), client_info, request.uri())
+                        .denial_response(denial, requested_host, client_info, request.uri())
                         .into());
                 }
-                Ok(()) => {}
             }
-            match &guard.external {
-                Some(external) if is_exempt || guard.skips_external_auth(client) => {
-                    external.strip_reserved_headers(request.headers_mut())
-                }
-                Some(external) => cookies.extend(
-                    external
+
+            // A preflight reaches no backend, so it needs neither external authentication nor edits of its headers.
+            if is_preflight {
+                continue;
+            }
+
+            if let Some(external) = &guard.external {
+                if is_exempt || guard.skips_external_auth(client) {
+                    external.strip_reserved_headers(request.headers_mut());
+                } else {
+                    let set_cookies = external
                         .authenticate(client_info, requested, host.name, &target.backend, request)
-                        .await?,
-                ),
-                None => {}
+                        .await?;
+                    cookies.extend(set_cookies);
+                }
             }
             if guard.has_basic_auth() {
                 request.headers_mut().remove(AUTHORIZATION);

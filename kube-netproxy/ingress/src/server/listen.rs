@@ -24,6 +24,11 @@ use crate::protocol::listener_key::{ListenerKey, SocketProtocol};
 use crate::routing::certificates::CertificateResolver;
 use crate::server::connection::detect_dead_clients;
 
+/// The length of the listen backlog that a listener has by default.
+const DEFAULT_BACKLOG: i32 = 128;
+/// The pause after a failed `accept`.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
+
 /// The state shared by all listeners and client connections.
 pub(crate) struct ProxyServer {
     pub(crate) forwarder: Arc<RequestForwarder>,
@@ -92,9 +97,9 @@ impl ProxyServer {
             tracing::debug!(%error, "failed to limit the unsent data of the ingress's clients");
         }
 
-        // The default of 128 drops the handshakes of a burst, which clients repeat only after a second or more.
+        // The default backlog drops the handshakes of a burst, which clients repeat only after a second or more.
         let backlog = i32::try_from(self.forwarder.config.connections).unwrap_or(i32::MAX);
-        if let Err(error) = SockRef::from(&listener).listen(backlog.max(128)) {
+        if let Err(error) = SockRef::from(&listener).listen(backlog.max(DEFAULT_BACKLOG)) {
             tracing::warn!(%error, "failed to raise the ingress's listen backlog");
         }
 
@@ -114,7 +119,7 @@ impl ProxyServer {
                     // `accept` usually fails because of the file descriptor limit, so back off until other
                     // connections have closed.
                     tracing::debug!(%error, "failed to accept connection");
-                    sleep(Duration::from_millis(50)).await;
+                    sleep(ACCEPT_BACKOFF).await;
                 }
             }
         });

@@ -206,7 +206,7 @@ impl ExternalAuth {
         head.headers.insert("x-auth-request-redirect", self.request_redirect.expand(variables).parse()?);
 
         let backend = tokio::time::timeout(AUTH_TIMEOUT, self.server.backend(&url)).await??;
-        convert_http_version(&mut head, backend.http2).ok_or(SubrequestError::InvalidHost)?;
+        convert_http_version(&mut head, backend.http2).map_err(|_| SubrequestError::InvalidHost)?;
 
         let request = Request::from_parts(head, UpstreamBody::default());
         let sent = visitor.pool.send(&backend, None, request, AUTH_TIMEOUT).await;

@@ -7,10 +7,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::ObjectReference;
+use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions};
 use k8s_openapi::api::networking::v1::Ingress;
 use kube::Resource;
 use kube_ctrl_informer::Key;
-use serde_json::json;
 use tokio::sync::{Notify, watch};
 
 use super::IngressProxy;
@@ -159,7 +159,7 @@ impl<'r> RouteReconciler<'r> {
         if let Some(listeners) = &mut self.gateway_listeners {
             let endpoints = match peers {
                 Some(peers) => peers.endpoints(listeners.ip()),
-                None => json!([{"addresses": [listeners.ip()], "conditions": {"ready": true}}]),
+                None => vec![ready_endpoint(listeners.ip())],
             };
             let services = self.informers.caches.services.list();
             succeeded &= listeners.reconcile(&plan.services, &services, &endpoints, &writer).await;
@@ -305,6 +305,15 @@ impl<'r> RouteReconciler<'r> {
             Some(peers) => peers.addresses(),
             None => self.proxy.config.addresses.clone(),
         }
+    }
+}
+
+/// Returns the endpoint of a proxy that has no peers.
+fn ready_endpoint(ip: IpAddr) -> Endpoint {
+    Endpoint {
+        addresses: vec![ip.to_string()],
+        conditions: Some(EndpointConditions { ready: Some(true), ..EndpointConditions::default() }),
+        ..Endpoint::default()
     }
 }
 

@@ -23,16 +23,18 @@ impl UpstreamError {
         match self {
             Self::Unreachable => policy.on_error,
             Self::ResponseTimeout => policy.on_timeout,
-            _ => false,
+            Self::Overloaded
+            | Self::InvalidResponse
+            | Self::InvalidBody
+            | Self::BodyTimeout
+            | Self::LengthRequired => false,
         }
     }
 }
 
 impl From<&hyper::Error> for UpstreamError {
     fn from(error: &hyper::Error) -> Self {
-        // The source is then the error of the connection from which the body was read.
-        if error.is_user() && std::error::Error::source(error).is_some_and(|cause| cause.is::<hyper::Error>())
-        {
+        if is_client_body_error(error) {
             Self::InvalidBody
         } else if error.is_parse() {
             Self::InvalidResponse
@@ -40,4 +42,10 @@ impl From<&hyper::Error> for UpstreamError {
             Self::Unreachable
         }
     }
+}
+
+/// Whether sending failed because the body could not be read from the client. hyper reports a failing body as a user
+/// error, whose source is then the error of the client's connection.
+fn is_client_body_error(error: &hyper::Error) -> bool {
+    error.is_user() && std::error::Error::source(error).is_some_and(|cause| cause.is::<hyper::Error>())
 }

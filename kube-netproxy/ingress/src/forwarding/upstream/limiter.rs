@@ -50,7 +50,11 @@ impl SocketLimiter {
         let of_endpoint =
             endpoint.and_then(|endpoint| counts.endpoints.get(&endpoint).copied()).unwrap_or_default();
         let of_namespace = counts.namespaces.get(namespace).copied().unwrap_or_default();
-        if of_endpoint >= counts.free || of_namespace / NAMESPACE_FACTOR >= counts.free {
+
+        // Both shares are relative to the free permits, so both are exhausted when there are none.
+        let endpoint_is_full = of_endpoint >= counts.free;
+        let namespace_is_full = of_namespace / NAMESPACE_FACTOR >= counts.free;
+        if endpoint_is_full || namespace_is_full {
             return None;
         }
 
@@ -75,6 +79,7 @@ impl Drop for SocketPermit {
     }
 }
 
+/// Decrements the count of `key`, and removes its entry when that reaches zero.
 fn decrement<K: Eq + Hash>(counts: &mut HashMap<K, usize>, key: &K) {
     if let Some((key, held @ 2..)) = counts.remove_entry(key) {
         counts.insert(key, held - 1);

@@ -1,4 +1,8 @@
 //! Endpoint selection and retries for upstream requests.
+//!
+//! An *attempt* passes over the endpoints that accept no connection, and ends at the first one that may have
+//! received the request. The backend's retry policy decides both whether an endpoint may be passed over, and
+//! whether a failed attempt is followed by another.
 
 use std::iter::Peekable;
 use std::net::SocketAddr;
@@ -17,7 +21,7 @@ use crate::backends::backend::Backend;
 const MAX_ATTEMPTS: usize = 3;
 
 /// A response, with the endpoint that sent it.
-type SendResult = Result<(UpstreamResponse, SocketAddr), UpstreamError>;
+type SendResult<E> = Result<(UpstreamResponse, SocketAddr), E>;
 
 impl ConnectionPool {
     /// Sends a request to the first endpoint that accepts a connection, starting at index `first` or in
@@ -29,7 +33,7 @@ impl ConnectionPool {
         first: Option<usize>,
         mut request: Request<UpstreamBody>,
         response_timeout: Duration,
-    ) -> SendResult {
+    ) -> SendResult<UpstreamError> {
         frame_request(&mut request, backend, self).await?;
 
         let upload = request.body().progress();
@@ -39,14 +43,39 @@ impl ConnectionPool {
             let result = tokio::select! {
                 biased;
                 result = attempts.try_next() => result,
-                () = upload.clone().idle_for(response_timeout) => Err(UpstreamError::ResponseTimeout),
+                () = upload.clone().idle_for(response_timeout) => {
+                    Err(AttemptError::Failed(UpstreamError::ResponseTimeout))
+                }
             };
             match result {
-                Err(error) if error.is_retried_by(backend.retries) && attempts.can_retry() => {}
-                result => return result,
+                Ok(response) => return Ok(response),
+                Err(AttemptError::Final(error)) => return Err(error),
+                Err(AttemptError::Failed(error)) => {
+                    if !error.is_retried_by(backend.retries) || !attempts.can_retry() {
+                        return Err(error);
+                    }
+                }
             }
         }
     }
+}
+
+/// The reason why an attempt got no response.
+enum AttemptError {
+    /// Another attempt may follow, if the retry policy covers this error.
+    Failed(UpstreamError),
+    /// The retry policy has already ruled out another endpoint.
+    Final(UpstreamError),
+}
+
+/// The reason why no connection to an endpoint was opened.
+enum ConnectError {
+    /// The endpoint or its namespace has used up its share of the sockets.
+    NoPermit,
+    /// Connecting failed, and the retry policy allows the next endpoint.
+    Retryable,
+    /// Connecting failed in a way that the retry policy does not cover.
+    Final,
 }
 
 /// The state of one request across its attempts.
@@ -57,65 +86,63 @@ struct Attempts<'a, I: Iterator> {
     endpoints: Peekable<I>,
     /// `None` once the request has been sent, unless it may be sent again.
     request: Option<Request<UpstreamBody>>,
+    /// The number of attempts that have started.
     count: usize,
 }
 
 impl<I: Iterator<Item = SocketAddr>> Attempts<'_, I> {
     fn can_retry(&mut self) -> bool {
-        self.count < MAX_ATTEMPTS && self.request.is_some() && self.endpoints.peek().is_some()
+        self.count < MAX_ATTEMPTS && self.can_resend() && self.endpoints.peek().is_some()
     }
 
-    /// Sends the request to the next endpoint that accepts a connection.
-    async fn try_next(&mut self) -> SendResult {
+    fn can_resend(&self) -> bool {
+        self.request.is_some()
+    }
+
+    /// Makes one attempt: sends the request to the next endpoint that accepts a connection.
+    async fn try_next(&mut self) -> SendResult<AttemptError> {
+        let is_first_attempt = self.count == 0;
         self.count += 1;
-        let retries = self.backend.retries;
+
+        // The error to report if no connection can be opened.
         let mut failure = UpstreamError::Unreachable;
+
         while let Some(endpoint) = self.endpoints.next() {
             let key = ConnectionPoolKey::new(self.backend, endpoint);
 
-            // Only the first attempt takes an idle connection, since that may send the request twice. Once this
-            // endpoint may have received it, going on to another has to count as a new attempt.
-            let mut has_sent = false;
-            if self.count == 1
-                && let Some(pooled) = self.pool.take(&key)
-            {
+            // Only the first attempt takes an idle connection, since that may send the request twice.
+            if is_first_attempt && let Some(pooled) = self.pool.take(&key) {
                 match self.send_on(key.clone(), pooled).await {
-                    // A healthy endpoint may close an idle connection just as a request is sent.
-                    Err(UpstreamError::Unreachable) if self.request.is_some() => has_sent = true,
+                    Err(AttemptError::Failed(UpstreamError::Unreachable)) if self.can_resend() => {}
                     result => return result,
                 }
+
+                // A healthy endpoint may close an idle connection just as a request is sent, so it gets a new one. It
+                // may have received the request, though, so going on to another endpoint has to be a new attempt.
+                return match connect(self.pool, self.backend, &key).await {
+                    Ok(connection) => self.send_on(key, connection).await,
+                    Err(ConnectError::NoPermit) => Err(AttemptError::Failed(UpstreamError::Unreachable)),
+                    Err(ConnectError::Retryable) => Err(AttemptError::Failed(failure)),
+                    Err(ConnectError::Final) => Err(AttemptError::Final(failure)),
+                };
             }
 
-            let Some(permit) = self.pool.sockets.try_acquire(&self.backend.namespace, Some(endpoint)) else {
-                if has_sent {
-                    return Err(UpstreamError::Unreachable);
-                }
-                failure = UpstreamError::Overloaded;
-                continue;
-            };
-
-            // Boxed so that the large connect future does not inflate the future of every request.
-            let error = match Box::pin(self.pool.connect(&key, self.backend.connect_timeout, permit)).await {
+            match connect(self.pool, self.backend, &key).await {
                 Ok(connection) => return self.send_on(key, connection).await,
-                Err(error) => error,
-            };
-            tracing::debug!(%endpoint, %error, "failed to connect to endpoint");
-
-            let may_skip = if error.is::<Elapsed>() { retries.on_timeout } else { retries.on_error };
-            if !may_skip {
-                // The caller cannot tell a connect timeout from other failures, so this keeps it from retrying.
-                self.request = None;
-                break;
-            }
-            if has_sent {
-                break;
+                Err(ConnectError::NoPermit) => failure = UpstreamError::Overloaded,
+                Err(ConnectError::Retryable) => {}
+                Err(ConnectError::Final) => return Err(AttemptError::Final(failure)),
             }
         }
-        Err(failure)
+        Err(AttemptError::Failed(failure))
     }
 
-    async fn send_on(&mut self, key: ConnectionPoolKey, mut connection: PooledConnection) -> SendResult {
-        let request = self.request.take().ok_or(UpstreamError::Unreachable)?;
+    async fn send_on(
+        &mut self,
+        key: ConnectionPoolKey,
+        mut connection: PooledConnection,
+    ) -> SendResult<AttemptError> {
+        let request = self.request.take().ok_or(AttemptError::Final(UpstreamError::Unreachable))?;
         let upload = request.body().progress();
         let endpoint = key.endpoint;
         if self.backend.retries.is_enabled() {
@@ -133,10 +160,33 @@ impl<I: Iterator<Item = SocketAddr>> Attempts<'_, I> {
                 if let Some(unsent) = failure.take_message() {
                     self.request = Some(unsent);
                 }
-                Err(failure.error().into())
+                Err(AttemptError::Failed(failure.error().into()))
             }
         }
     }
+}
+
+/// Opens a new connection to an endpoint of `backend`.
+async fn connect(
+    pool: &ConnectionPool,
+    backend: &Backend,
+    key: &ConnectionPoolKey,
+) -> Result<PooledConnection, ConnectError> {
+    let endpoint = key.endpoint;
+    let permit =
+        pool.sockets.try_acquire(&backend.namespace, Some(endpoint)).ok_or(ConnectError::NoPermit)?;
+
+    // Boxed so that the large connect future does not inflate the future of every request.
+    let error = match Box::pin(pool.connect(key, backend.connect_timeout, permit)).await {
+        Ok(connection) => return Ok(connection),
+        Err(error) => error,
+    };
+    tracing::debug!(%endpoint, %error, "failed to connect to endpoint");
+
+    // The policy is applied here, since an `UpstreamError` does not tell a connect timeout from other failures.
+    let policy = backend.retries;
+    let is_retried = if error.is::<Elapsed>() { policy.on_timeout } else { policy.on_error };
+    Err(if is_retried { ConnectError::Retryable } else { ConnectError::Final })
 }
 
 /// Copies a request that is safe to send again even if an endpoint has received it.

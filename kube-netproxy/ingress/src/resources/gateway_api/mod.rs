@@ -10,10 +10,9 @@ use std::fmt::Debug;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use kube::Resource;
-use kube_api_values::json::items;
 use kube_ctrl_informer::Key;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 
 pub(crate) use policy::{BackendTlsPolicySpec, SubjectAltName};
@@ -156,22 +155,54 @@ pub(crate) struct GatewaySpec {
     pub(crate) listeners: Vec<Listener>,
     pub(crate) addresses: Vec<GatewayAddress>,
     pub(crate) infrastructure: Infrastructure,
-    /// Untyped, since none of its settings is supported and the proxy only has to notice them.
-    tls: Value,
+    tls: Option<GatewayTlsConfig>,
+}
+
+/// A Gateway's `spec.tls`. None of its settings is supported, so the proxy only has to notice them.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+struct GatewayTlsConfig {
+    frontend: FrontendTlsConfig,
+    backend: GatewayBackendTls,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct FrontendTlsConfig {
+    default: TlsConfig,
+    per_port: Vec<TlsPortConfig>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+struct TlsPortConfig {
+    port: u32,
+    tls: TlsConfig,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+struct TlsConfig {
+    validation: Option<IgnoredAny>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct GatewayBackendTls {
+    client_certificate_ref: Option<IgnoredAny>,
 }
 
 impl GatewaySpec {
     /// Whether `tls.frontend` requires client certificates on `port`.
     pub(crate) fn validates_clients(&self, port: u32) -> bool {
-        let frontend = &self.tls["frontend"];
-        let per_port = items(&frontend["perPort"]).iter().find(|entry| entry["port"] == port);
+        let Some(GatewayTlsConfig { frontend, .. }) = &self.tls else { return false };
 
         // An entry for the port replaces the default, even if it has no validation.
-        let settings = match per_port {
-            Some(entry) => &entry["tls"],
-            None => &frontend["default"],
+        let settings = match frontend.per_port.iter().find(|entry| entry.port == port) {
+            Some(entry) => &entry.tls,
+            None => &frontend.default,
         };
-        !settings["validation"].is_null()
+        settings.validation.is_some()
     }
 
     /// Whether the Gateway has an `infrastructure.parametersRef`.
@@ -181,7 +212,7 @@ impl GatewaySpec {
 
     /// Whether the Gateway names a client certificate for its connections to backends.
     pub(crate) fn has_client_certificate(&self) -> bool {
-        !self.tls["backend"]["clientCertificateRef"].is_null()
+        self.tls.as_ref().is_some_and(|tls| tls.backend.client_certificate_ref.is_some())
     }
 }
 

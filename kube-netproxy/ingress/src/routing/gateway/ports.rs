@@ -146,10 +146,13 @@ impl PortBudget {
         services: &mut [&mut GatewayService],
         has_port: impl Fn(&GatewayService, &ListenerKey) -> bool,
     ) {
+        // This is the most that `grant_new` can have given a namespace, which it gets if no other has any port.
+        let largest_share = self.capacity.div_ceil(2);
+
         for service in services {
             for listener in waiting_listeners(service) {
                 if has_port(service, &listener) {
-                    self.grant(service, listener, self.capacity.div_ceil(2));
+                    self.grant(service, listener, largest_share);
                 }
             }
         }

@@ -24,6 +24,14 @@ pub(crate) struct PendingListener {
     pub(crate) path: Option<ListenerPath>,
 }
 
+/// The state of a listener according to its stored `Programmed` condition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum StoredState {
+    /// The leader is waiting for the replicas to confirm the listener.
+    Pending,
+    Programmed,
+}
+
 impl Replicas<'_> {
     /// Sets [`ValidatedListener::waiting_for`], and returns the listener if this proxy has to confirm it.
     pub(super) fn check_readiness(
@@ -33,11 +41,11 @@ impl Replicas<'_> {
         listener: &mut ValidatedListener<'_>,
     ) -> Option<PendingListener> {
         let addresses = service.map_or_default(GatewayService::addresses);
-        let reason = stored_reason(gateway, listener, &addresses);
+        let stored = stored_state(gateway, listener, &addresses);
 
         // A replica that lacks the shared port will never serve the listener. It confirms the listener anyway, so that
         // the leader does not wait for it.
-        let is_exempt = listener.listener_keys.is_empty() && reason == Some("Pending");
+        let is_exempt = listener.listener_keys.is_empty() && stored == Some(StoredState::Pending);
         if !listener.is_servable && !is_exempt {
             return None;
         }
@@ -52,7 +60,7 @@ impl Replicas<'_> {
             }
         }
 
-        if reason == Some("Programmed") {
+        if stored == Some(StoredState::Programmed) {
             return None;
         }
 
@@ -75,12 +83,12 @@ impl Replicas<'_> {
     }
 }
 
-/// Returns the reason of a listener's stored `Programmed` condition, if it is about the same settings and `addresses`.
-fn stored_reason<'a>(
-    gateway: &'a GatewayApiObject<GatewaySpec>,
+/// Returns a listener's stored state, if that is about the same settings and `addresses`.
+fn stored_state(
+    gateway: &GatewayApiObject<GatewaySpec>,
     listener: &ValidatedListener<'_>,
     addresses: &[IpAddr],
-) -> Option<&'a str> {
+) -> Option<StoredState> {
     let stored_listeners = items(&gateway.status["listeners"]);
     let stored = stored_listeners.iter().find(|stored| stored["name"] == listener.spec.name)?;
     let condition =
@@ -95,5 +103,12 @@ fn stored_reason<'a>(
     let keeps_address = addresses.is_empty()
         || addresses.iter().any(|ip| stored_addresses.iter().any(|stored| stored["value"] == json!(ip)));
 
-    if is_unchanged && keeps_address { condition["reason"].as_str() } else { None }
+    if !is_unchanged || !keeps_address {
+        return None;
+    }
+    match condition["reason"].as_str()? {
+        "Pending" => Some(StoredState::Pending),
+        "Programmed" => Some(StoredState::Programmed),
+        _ => None,
+    }
 }

@@ -148,7 +148,10 @@ impl GatewayForwarder {
 
         set_forwarding_headers(&mut head.headers, client_info, &requested.authority);
         rule.action.edits.request.apply_to_request(&mut head.headers);
-        convert_http_version(&mut head, mirror.backend.http2)?;
+        if let Err(error) = convert_http_version(&mut head, mirror.backend.http2) {
+            tracing::debug!(%error, "not mirroring a request");
+            return None;
+        }
 
         let pool = client_info.pool.clone();
         let backend = mirror.backend.clone();

@@ -5,19 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::{LoadBalancerIngress, Service};
-use k8s_openapi::api::discovery::v1::{EndpointPort, EndpointSlice};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::api::core::v1::{LoadBalancerIngress, Service, ServicePort, ServiceSpec};
+use k8s_openapi::api::discovery::v1::{Endpoint, EndpointPort, EndpointSlice};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::ResourceExt;
 use kube_ctrl_informer::Key;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::listener_path::ListenerPath;
 use crate::backends::destinations::{endpoint_ips, service_ips};
 use crate::config::ForwardedPort;
 use crate::protocol::listener_key::{ListenerKey, SocketProtocol};
 use crate::resources::gateway_api::{GROUP, GatewayApiObject, GatewaySpec, Infrastructure};
-use crate::resources::service::{ServiceWithSlices, ip_family, service_ports};
+use crate::resources::service::{ServiceWithSlices, endpoint_port, endpoint_slice, ip_family, service_ports};
 use crate::routing::certificates::HostCertificates;
 
 /// The annotation on a Gateway's Service that names the controller.
@@ -42,7 +42,8 @@ pub(crate) struct GatewayService {
     pub(crate) granted: BTreeSet<ListenerKey>,
     pub(super) stored_service: Option<Arc<Service>>,
     pub(super) stored_slice: Option<Arc<EndpointSlice>>,
-    owner_references: Value,
+    /// The Gateway, which owns the Service.
+    owner: OwnerReference,
     /// The Service's labels and annotations.
     infrastructure: Infrastructure,
 }
@@ -63,7 +64,7 @@ impl GatewayService {
             granted: BTreeSet::new(),
             stored_service,
             stored_slice,
-            owner_references: owner_references(&format!("{GROUP}/v1"), "Gateway", &gateway.metadata),
+            owner: controller_reference(&format!("{GROUP}/v1"), "Gateway", &gateway.metadata),
             infrastructure: labels_and_annotations(gateway),
         }
     }
@@ -172,7 +173,7 @@ impl GatewayService {
     }
 
     /// Returns the Service to apply, or `None` if it already exists with the right ports and metadata.
-    pub(crate) fn service_to_apply(&self, controller: &str, ip: IpAddr) -> Option<Value> {
+    pub(crate) fn service_to_apply(&self, controller: &str, ip: IpAddr) -> Option<Service> {
         let Infrastructure { labels, mut annotations, .. } = self.infrastructure.clone();
         annotations.insert(CONTROLLER_ANNOTATION.to_owned(), controller.to_owned());
 
@@ -184,24 +185,21 @@ impl GatewayService {
             return None;
         }
 
-        let ports: Vec<_> =
-            self.listeners.keys().map(|listener_key| port_entry(listener_key, listener_key.port)).collect();
-        Some(json!({
-            "apiVersion": "v1",
-            "kind": "Service",
-            "metadata": {
-                "name": self.key.name,
-                "labels": labels,
-                "annotations": annotations,
-                "ownerReferences": self.owner_references,
-            },
-            "spec": {
-                "type": "LoadBalancer",
-                "allocateLoadBalancerNodePorts": false,
-                "ipFamilies": [ip_family(ip)],
-                "ports": ports,
-            },
-        }))
+        let metadata = ObjectMeta {
+            name: Some(self.key.name.clone()),
+            labels: Some(labels),
+            annotations: Some(annotations),
+            owner_references: Some(vec![self.owner.clone()]),
+            ..ObjectMeta::default()
+        };
+        let spec = ServiceSpec {
+            type_: Some("LoadBalancer".to_owned()),
+            allocate_load_balancer_node_ports: Some(false),
+            ip_families: Some(vec![ip_family(ip).to_owned()]),
+            ports: Some(self.listeners.keys().map(service_port).collect()),
+            ..ServiceSpec::default()
+        };
+        Some(Service { metadata, spec: Some(spec), status: None })
     }
 
     /// Whether the stored Service has the ports of all listeners, and no others.
@@ -216,39 +214,28 @@ impl GatewayService {
     pub(crate) fn slice_to_apply(
         &self,
         ip: IpAddr,
-        endpoints: &Value,
+        endpoints: &[Endpoint],
         target_ports: &[u16],
-    ) -> Option<Value> {
+    ) -> Option<EndpointSlice> {
         let service = self.stored_service.as_ref()?;
-        let ports: Value = self
+        let ports = self
             .granted
             .iter()
             .zip(target_ports)
-            .map(|(listener_key, port)| port_entry(listener_key, *port))
+            .map(|(key, port)| endpoint_port(key.port_name(), *port, key.protocol.transport()))
             .collect();
+        let mut slice = endpoint_slice(&self.key.name, FIELD_MANAGER, ip, ports, endpoints);
 
         if let Some(stored) = &self.stored_slice
-            && json!(slice_ports(stored)) == ports
-            && json!(stored.endpoints) == *endpoints
+            && slice_ports(stored) == slice_ports(&slice)
+            && stored.endpoints == slice.endpoints
         {
             return None;
         }
 
-        Some(json!({
-            "apiVersion": "discovery.k8s.io/v1",
-            "kind": "EndpointSlice",
-            "metadata": {
-                "name": self.key.name,
-                "labels": {
-                    "kubernetes.io/service-name": self.key.name,
-                    "endpointslice.kubernetes.io/managed-by": FIELD_MANAGER,
-                },
-                "ownerReferences": owner_references("v1", "Service", &service.metadata),
-            },
-            "addressType": ip_family(ip),
-            "ports": ports,
-            "endpoints": endpoints,
-        }))
+        slice.metadata.owner_references =
+            Some(vec![controller_reference("v1", "Service", &service.metadata)]);
+        Some(slice)
     }
 }
 
@@ -297,11 +284,22 @@ fn socket_address(ip: IpAddr, port: i32) -> Option<SocketAddr> {
     Some(SocketAddr::new(ip, u16::try_from(port).ok()?))
 }
 
-/// Returns an entry for the `ports` of a Service or an EndpointSlice.
-fn port_entry(listener_key: &ListenerKey, number: u16) -> Value {
-    json!({"name": listener_key.port_name(), "port": number, "protocol": listener_key.protocol.transport()})
+fn service_port(listener_key: &ListenerKey) -> ServicePort {
+    ServicePort {
+        name: Some(listener_key.port_name()),
+        port: listener_key.port.into(),
+        protocol: Some(listener_key.protocol.transport().to_owned()),
+        ..ServicePort::default()
+    }
 }
 
-fn owner_references(api_version: &str, kind: &str, owner: &ObjectMeta) -> Value {
-    json!([{"apiVersion": api_version, "kind": kind, "name": owner.name, "uid": owner.uid, "controller": true}])
+fn controller_reference(api_version: &str, kind: &str, owner: &ObjectMeta) -> OwnerReference {
+    OwnerReference {
+        api_version: api_version.to_owned(),
+        kind: kind.to_owned(),
+        name: owner.name.clone().unwrap_or_default(),
+        uid: owner.uid.clone().unwrap_or_default(),
+        controller: Some(true),
+        block_owner_deletion: None,
+    }
 }

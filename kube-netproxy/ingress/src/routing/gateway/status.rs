@@ -71,18 +71,29 @@ impl ConditionContext {
             None => self.now.strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
         };
 
-        let mut serialized = json!({
-            "type": condition.kind,
-            "status": status,
-            "reason": condition.reason,
-            "message": format!("{:.MAX_MESSAGE_LENGTH$}", condition.message),
-            "lastTransitionTime": last_transition,
-        });
-        if let Some(generation) = self.generation {
-            serialized["observedGeneration"] = json!(generation);
-        }
-        serialized
+        json!(SerializedCondition {
+            kind: condition.kind,
+            status,
+            reason: condition.reason,
+            message: format!("{:.MAX_MESSAGE_LENGTH$}", condition.message),
+            last_transition_time: last_transition,
+            observed_generation: self.generation,
+        })
     }
+}
+
+/// A `metav1.Condition` whose time is text, so that a stored one is repeated exactly.
+#[derive(serde::Serialize)]
+#[serde(rename_all = "camelCase")]
+struct SerializedCondition {
+    #[serde(rename = "type")]
+    kind: &'static str,
+    status: &'static str,
+    reason: &'static str,
+    message: String,
+    last_transition_time: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    observed_generation: Option<i64>,
 }
 
 /// Builds a status list that controllers share: a route's `parents` or a policy's `ancestors`.

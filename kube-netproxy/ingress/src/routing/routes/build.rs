@@ -112,6 +112,11 @@ impl Routes {
     }
 }
 
+/// Whether a path belongs to the stand-in for an oversized Ingress. No other has an empty backend.
+fn is_stand_in(http_path: &HTTPIngressPath) -> bool {
+    http_path.backend == IngressBackend::default()
+}
+
 /// The identity of a path rule. A later rule with the same identity is shadowed.
 #[derive(PartialEq, Eq, Hash)]
 struct AddedRule<'i> {
@@ -200,10 +205,11 @@ impl<'i> IngressRouteBuilder<'_, 'i> {
             && !target.options.as_ref().is_some_and(|options| options.rewrites());
 
         let is_regex = !exact && self.options.as_ref().is_some_and(|options| options.uses_regex());
-        if is_regex && http_path.backend == IngressBackend::default() {
-            // Only the stand-in for an oversized Ingress has empty backends. It has no room for a compiled regex, so
-            // it closes all that the regex might match, up to rules of equal length with a trailing slash.
-            self.add_prefix_guard(host, common_match_prefix(path), path.trim_end_matches('/').len() + 1);
+        if is_regex && is_stand_in(http_path) {
+            // A stand-in has no room for a compiled regex, so it closes all that the regex might match, up to rules
+            // of equal length with a trailing slash.
+            let len_with_slash = path.trim_end_matches('/').len() + 1;
+            self.add_prefix_guard(host, common_match_prefix(path), len_with_slash);
         } else if is_regex {
             target.pattern = self.compile_path(path);
         }
@@ -242,7 +248,9 @@ impl<'i> IngressRouteBuilder<'_, 'i> {
         // ingress-nginx matches an `ImplementationSpecific` path as a string prefix, so Ingress authors
         // expect `/admin` to protect `/admin.php`.
         if self.is_restricted() && http_path.path_type == "ImplementationSpecific" && !path.ends_with('/') {
-            self.add_prefix_guard(host, path, path.len() - 1);
+            // Only the requests that fall through to a rule with a shorter path are covered.
+            let max_rule_len = path.len() - 1;
+            self.add_prefix_guard(host, path, max_rule_len);
         }
     }
 

@@ -6,14 +6,26 @@ use rustls::server::Acceptor;
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
-use crate::forwarding::upstream::BoxError;
-
+/// The most bytes that are searched for a complete ClientHello.
 const MAX_LENGTH: usize = 32 * 1024;
+/// The first and the longest wait for the rest of an incomplete ClientHello.
 const FIRST_DELAY: Duration = Duration::from_millis(1);
 const MAX_DELAY: Duration = Duration::from_millis(250);
 
+/// The reason why a connection's ClientHello cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ClientHelloError {
+    /// The client has closed the connection, or sent [`MAX_LENGTH`] bytes without completing a ClientHello.
+    #[error("no ClientHello received")]
+    Missing,
+    #[error(transparent)]
+    Malformed(#[from] rustls::Error),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+}
+
 /// Returns the server name, or an empty string if the client sent none.
-pub(crate) async fn peek_server_name(stream: &TcpStream) -> Result<String, BoxError> {
+pub(crate) async fn peek_server_name(stream: &TcpStream) -> Result<String, ClientHelloError> {
     let mut buffer = vec![0; MAX_LENGTH];
     let mut delay = FIRST_DELAY;
     loop {
@@ -22,7 +34,7 @@ pub(crate) async fn peek_server_name(stream: &TcpStream) -> Result<String, BoxEr
             return Ok(name);
         }
         if length == 0 || length == MAX_LENGTH {
-            return Err("no ClientHello received".into());
+            return Err(ClientHelloError::Missing);
         }
         // The socket stays readable while it holds peeked data, so the rest has to be polled for. Reading it
         // instead would need a wrapper that replays it, around every HTTPS connection.
@@ -32,7 +44,7 @@ pub(crate) async fn peek_server_name(stream: &TcpStream) -> Result<String, BoxEr
 }
 
 /// Returns `None` if the ClientHello is incomplete.
-fn parse_server_name(mut received: &[u8]) -> Result<Option<String>, BoxError> {
+fn parse_server_name(mut received: &[u8]) -> Result<Option<String>, ClientHelloError> {
     let mut acceptor = Acceptor::default();
     while !received.is_empty() && acceptor.read_tls(&mut received)? > 0 {
         if let Some(accepted) = acceptor.accept().map_err(|(error, _)| error)? {

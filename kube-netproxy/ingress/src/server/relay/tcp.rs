@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::RelayLimits;
 use super::activity::LastActivity;
-use super::client_hello::peek_server_name;
+use super::client_hello::{ClientHelloError, peek_server_name};
 use crate::forwarding::upstream::{BoxError, BoxStream};
 use crate::protocol::host::normalize_host;
 use crate::protocol::listener_key::SocketProtocol;
@@ -27,6 +27,30 @@ pub(crate) struct TcpRelay {
     closed: CancellationToken,
 }
 
+/// The reason why a connection is refused or ends early.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TcpRelayError {
+    #[error("no route matches")]
+    NoRoute,
+    #[error("the route has no valid backend")]
+    NoBackend,
+    #[error("too many relayed connections")]
+    TooManyConnections,
+    #[error("the connection was idle for too long")]
+    Idle,
+    #[error("shutting down")]
+    ShuttingDown,
+    #[error(transparent)]
+    HandshakeTimeout(#[from] tokio::time::error::Elapsed),
+    #[error(transparent)]
+    ClientHello(#[from] ClientHelloError),
+    /// No endpoint accepted a connection.
+    #[error(transparent)]
+    Connect(BoxError),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+}
+
 impl TcpRelay {
     pub(crate) fn new(limits: RelayLimits, https: Option<&TlsAcceptor>, closed: CancellationToken) -> Self {
         Self { limits, tls: https.map(TlsAcceptor::without_alpn), closed }
@@ -37,10 +61,10 @@ impl TcpRelay {
         &self,
         connection: &ClientConnection,
         stream: TcpStream,
-    ) -> Result<Option<TcpStream>, BoxError> {
+    ) -> Result<Option<TcpStream>, TcpRelayError> {
         match route(connection, &stream).await? {
             StreamRoute::Http => Ok(Some(stream)),
-            StreamRoute::Refused => Err("no route matches".into()),
+            StreamRoute::Refused => Err(TcpRelayError::NoRoute),
             StreamRoute::Relay(rule) => {
                 self.closed.run_until_cancelled(self.relay(connection, stream, &rule)).await.transpose()?;
                 Ok(None)
@@ -53,23 +77,26 @@ impl TcpRelay {
         connection: &ClientConnection,
         stream: TcpStream,
         rule: &StreamRule,
-    ) -> Result<(), BoxError> {
+    ) -> Result<(), TcpRelayError> {
         let config = &connection.forwarder.config;
         let pool = &connection.client_info.pool;
-        let backend = rule.pick_backend().ok_or("the route has no valid backend")?;
-        let _permit = self.limits.try_acquire().ok_or("too many relayed connections")?;
-        let (client, endpoint): (BoxStream, _) = match &self.tls {
+        let backend = rule.pick_backend().ok_or(TcpRelayError::NoBackend)?;
+        let _permit = self.limits.try_acquire().ok_or(TcpRelayError::TooManyConnections)?;
+
+        // The backend's TLS settings apply only if the proxy has terminated TLS. Other streams pass unchanged.
+        let (client, backend_tls): (BoxStream, _) = match &self.tls {
             Some(tls) if rule.terminates_tls => {
                 let client = timeout(config.idle_timeout, tls.accept(stream)).await??;
-                (Box::new(client), pool.open_stream(backend, backend.tls.as_ref()).await?)
+                (Box::new(client), backend.tls.as_ref())
             }
-            _ => (Box::new(stream), pool.open_stream(backend, None).await?),
+            _ => (Box::new(stream), None),
         };
+        let endpoint = pool.open_stream(backend, backend_tls).await.map_err(TcpRelayError::Connect)?;
         copy_until_idle(client, endpoint, config.relay_idle_timeout).await
     }
 }
 
-async fn route(connection: &ClientConnection, stream: &TcpStream) -> Result<StreamRoute, BoxError> {
+async fn route(connection: &ClientConnection, stream: &TcpStream) -> Result<StreamRoute, TcpRelayError> {
     let forwarder = &connection.forwarder;
     let key = &connection.client_info.listener_key;
     let mut server_name = String::new();
@@ -79,21 +106,25 @@ async fn route(connection: &ClientConnection, stream: &TcpStream) -> Result<Stre
         }
         let peeking = timeout(forwarder.config.idle_timeout, peek_server_name(stream));
         let Some(peeked) = connection.shutdown.run_until_cancelled(peeking).await else {
-            return Err("shutting down".into());
+            return Err(TcpRelayError::ShuttingDown);
         };
         server_name = peeked??;
     }
     Ok(forwarder.rules.read().gateways.find_stream(key, &normalize_host(&server_name)))
 }
 
-async fn copy_until_idle(client: BoxStream, endpoint: BoxStream, limit: Duration) -> Result<(), BoxError> {
+async fn copy_until_idle(
+    client: BoxStream,
+    endpoint: BoxStream,
+    limit: Duration,
+) -> Result<(), TcpRelayError> {
     let activity = LastActivity::now();
     let touch = |_: &[u8]| activity.touch();
     let mut client = InspectReader::new(client, touch);
     let mut endpoint = InspectReader::new(endpoint, touch);
     tokio::select! {
         copied = copy_bidirectional(&mut client, &mut endpoint) => Ok(copied.map(drop)?),
-        () = activity.idle_for(limit) => Err("the connection was idle for too long".into()),
+        () = activity.idle_for(limit) => Err(TcpRelayError::Idle),
     }
 }
 

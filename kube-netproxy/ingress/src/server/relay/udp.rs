@@ -13,7 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::RelayLimits;
 use super::activity::LastActivity;
 use super::limits::RelayPermit;
-use crate::forwarding::upstream::{BoxError, connect_udp};
+use crate::forwarding::upstream::connect_udp;
 use crate::protocol::listener_key::ListenerKey;
 use crate::routing::gateway::{StreamRoute, StreamRule};
 use crate::server::forward::RequestForwarder;
@@ -39,6 +39,21 @@ struct Flow {
     activity: Arc<LastActivity>,
     replies: AbortOnDropHandle<()>,
     _permit: RelayPermit,
+}
+
+/// The reason why a client's datagram is dropped.
+#[derive(Debug, thiserror::Error)]
+enum UdpRelayError {
+    #[error("no route matches")]
+    NoRoute,
+    #[error("the route has no valid backend")]
+    NoBackend,
+    #[error("the service has no endpoints")]
+    NoEndpoints,
+    #[error("too many UDP flows")]
+    TooManyFlows,
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
 }
 
 impl UdpRelay {
@@ -70,9 +85,9 @@ impl UdpRelay {
         }
     }
 
-    async fn forward(&mut self, client: SocketAddr, datagram: &[u8]) -> Result<(), BoxError> {
+    async fn forward(&mut self, client: SocketAddr, datagram: &[u8]) -> Result<(), UdpRelayError> {
         let route = self.forwarder.rules.read().gateways.find_stream(&self.key, "");
-        let StreamRoute::Relay(rule) = route else { return Err("no route matches".into()) };
+        let StreamRoute::Relay(rule) = route else { return Err(UdpRelayError::NoRoute) };
 
         // A flow is replaced once it has timed out, or its endpoint has left the route.
         let flow = match self.flows.remove(&client) {
@@ -89,14 +104,14 @@ impl UdpRelay {
         Ok(())
     }
 
-    async fn open_flow(&mut self, client: SocketAddr, rule: &StreamRule) -> Result<Flow, BoxError> {
-        let backend = rule.pick_backend().ok_or("the route has no valid backend")?;
-        let endpoint = backend.endpoints_from(None).next().ok_or("the service has no endpoints")?;
+    async fn open_flow(&mut self, client: SocketAddr, rule: &StreamRule) -> Result<Flow, UdpRelayError> {
+        let backend = rule.pick_backend().ok_or(UdpRelayError::NoBackend)?;
+        let endpoint = backend.endpoints_from(None).next().ok_or(UdpRelayError::NoEndpoints)?;
         let permit = match self.limits.try_acquire() {
             Some(permit) => permit,
             None => {
                 self.evict_least_recently_used();
-                self.limits.try_acquire().ok_or("too many UDP flows")?
+                self.limits.try_acquire().ok_or(UdpRelayError::TooManyFlows)?
             }
         };
 

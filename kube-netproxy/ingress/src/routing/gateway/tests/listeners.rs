@@ -107,7 +107,7 @@ fn gateway_service_follows_infrastructure_labels() {
         object["spec"]["infrastructure"] = json!({"labels": labels});
         let mut service = GatewayFixture::new([object]).plan_with(true).services.remove(0);
         service.stored_service = current.map(|current| Arc::new(from_json(current)));
-        service.service_to_apply("ours", [192, 0, 2, 1].into())
+        service.service_to_apply("ours", [192, 0, 2, 1].into()).map(|applied| json!(applied))
     };
     let applied = service(json!({"a": "1"}), None).unwrap();
     assert_eq!(

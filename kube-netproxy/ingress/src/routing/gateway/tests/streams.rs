@@ -64,7 +64,7 @@ fn tcp_and_udp_share_port_and_oldest_route_wins() {
         [SocketProtocol::Tcp, SocketProtocol::Udp].map(|protocol| destination(&plan, protocol, "")),
         ["shop/b:80", "shop/c:53"]
     );
-    let service = plan.services[0].service_to_apply("ours", [192, 0, 2, 1].into()).unwrap();
+    let service = json!(plan.services[0].service_to_apply("ours", [192, 0, 2, 1].into()).unwrap());
     assert_eq!(service["spec"]["ports"][1], json!({"name": "port-443-udp", "port": 443, "protocol": "UDP"}));
 }
 
