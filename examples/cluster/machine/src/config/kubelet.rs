@@ -72,7 +72,10 @@ impl ResolvedSettings {
             let Some(value) = fields.get(name) else { continue };
             match self.with_kubelet_field(name, value) {
                 Ok(changed) => *self = changed,
-                Err(_) => skipped.push(name),
+                Err(error) => {
+                    tracing::debug!(%error, field = name, "skipping a value that a kubelet would reject");
+                    skipped.push(name);
+                }
             }
         }
         skipped
@@ -90,7 +93,7 @@ impl ResolvedSettings {
             _ => return Ok(changed),
         }
 
-        changed.kubelet_settings(&Value::Null)?;
+        changed.kubelet_settings(None)?;
         Ok(changed)
     }
 
@@ -107,14 +110,15 @@ impl ResolvedSettings {
 
         let mut invalid = Vec::new();
         for (name, settings) in isolated {
-            if let Err(error) = settings.kubelet_settings(&Value::Null) {
+            if let Err(error) = settings.kubelet_settings(None) {
                 invalid.push(InvalidSetting::new(name, error.to_string()));
             }
         }
         invalid
     }
 
-    fn kubelet_settings(&self, overrides: &Value) -> Result<Settings, Failure> {
+    /// Parses these settings as a `KubeletConfiguration`, in which `overrides` replace whole fields.
+    fn kubelet_settings(&self, overrides: Option<&Map<String, Value>>) -> Result<Settings, Failure> {
         let mut document = Value::Object(self.kubelet_fields());
         document["apiVersion"] = json!("kubelet.config.k8s.io/v1beta1");
         document["kind"] = json!("KubeletConfiguration");
@@ -126,7 +130,7 @@ impl ResolvedSettings {
             document[EVICTION_HARD][PID_SIGNAL] = json!(default);
         }
 
-        if let Some(overrides) = overrides.as_object() {
+        if let Some(overrides) = overrides {
             for (field, value) in overrides {
                 document[field] = value.clone();
             }
@@ -148,7 +152,7 @@ impl ResolvedSettings {
             }
         }
 
-        let settings = self.kubelet_settings(overrides)?;
+        let settings = self.kubelet_settings(overrides.as_object())?;
         for (field, reason) in settings.ignored() {
             tracing::warn!("kubelet: {field} has no effect: {reason}");
         }

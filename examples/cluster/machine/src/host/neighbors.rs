@@ -48,7 +48,8 @@ const WRITTEN_DIRS: [&str; 11] = [
 #[derive(Debug)]
 pub(crate) struct Neighbors {
     dir: PathBuf,
-    /// Whether pods of the embedded runtime run from this directory itself.
+    /// Whether pods of the embedded runtime run from this directory itself. If so, it has taken the place of any
+    /// directory that it was copied from, and does not count as a copy, whatever its record says.
     pub(crate) has_own_pods: bool,
     others: BTreeMap<PathBuf, Usage>,
 }
@@ -127,9 +128,11 @@ impl Neighbors {
         }
 
         for (other, usage) in &self.others {
+            // A shim or a holder runs from the other directory, and this one names the same pods.
             if usage.has_pods && share_pods(&self.dir, other) {
                 return Some(other);
             }
+            // Without a pod in common, it takes the same node with real containers in this network namespace.
             if usage.shares_network && !is_simulated(other) && is_same_node(&self.dir, other) {
                 return Some(other);
             }
@@ -174,10 +177,10 @@ pub(crate) fn other_runtime_dir(machine: &MachineConfig) -> Option<PathBuf> {
         return None;
     }
 
-    let is_new = is_simulated(dir);
+    let is_first_real_start = is_simulated(dir);
     for (other, usage) in Neighbors::find(dir).except_runtime(&runtime).others {
-        // Pods that a stopped cluster has left matter only to a new one.
-        let is_active = holder(&other).is_some() || (usage.has_pods && is_new);
+        // Pods that a stopped cluster has left matter only to one that has not run real containers yet.
+        let is_active = holder(&other).is_some() || (usage.has_pods && is_first_real_start);
         let has_own_network = LastRuntime::read(&other) == Some(LastRuntime::Rootless);
         if usage.shares_network && is_active && !has_own_network && !is_simulated(&other) {
             return Some(other);

@@ -8,6 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use backon::{ConstantBuilder, Retryable};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::failure::Refusal;
 use kube_node_host::cgroup::CgroupHierarchies;
@@ -191,17 +192,15 @@ fn parent_cgroup(process: &Path, prefix: &str) -> Option<String> {
 
 /// Removes a cgroup unless it has other processes. A killed process takes a moment to leave it.
 async fn remove_cgroup(group: Option<String>) {
-    const ATTEMPTS: usize = 50;
+    const MAX_RETRIES: usize = 49;
     const RETRY_DELAY: Duration = Duration::from_millis(10);
 
     let Some(group) = group else { return };
     let Ok(hierarchies) = CgroupHierarchies::detect() else { return };
 
-    for _ in 0..ATTEMPTS {
-        if hierarchies.remove(&group).is_ok() {
-            return;
-        }
-        tokio::time::sleep(RETRY_DELAY).await;
+    let remove = || std::future::ready(hierarchies.remove(&group));
+    let backoff = ConstantBuilder::new().with_delay(RETRY_DELAY).with_max_times(MAX_RETRIES);
+    if let Err(error) = remove.retry(backoff).await {
+        tracing::debug!(%error, "gave up removing the cgroup {group}");
     }
-    tracing::debug!("gave up removing the cgroup {group}");
 }

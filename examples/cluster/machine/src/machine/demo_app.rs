@@ -28,14 +28,21 @@ pub(super) const NAME: &str = "demo-builtin";
 /// The replica count of the demo Deployment.
 pub(super) const REPLICAS: usize = 3;
 
+#[derive(Debug, thiserror::Error)]
+enum DemoError {
+    #[error("the demo's Service has no cluster IP")]
+    NoClusterIp,
+    #[error("{count} of {} replicas answer at http://{address}/; {reasons}", REPLICAS)]
+    NotReady { count: usize, address: String, reasons: String },
+}
+
 /// Creates the demo's Deployment and Service unless they exist, and returns the Service's cluster IP.
 pub(super) async fn deploy(client: &Client, runtime: &RuntimeKind) -> Result<String, Failure> {
     objects::create(&objects::namespaced::<Deployment>(client, "default"), deployment(runtime)).await?;
     objects::create(&objects::namespaced::<Service>(client, "default"), service()).await?;
 
     let service = Api::<Service>::namespaced(client.clone(), "default").get(NAME).await?;
-    let address =
-        service.spec.and_then(|spec| spec.cluster_ip).ok_or("the demo's Service has no cluster IP")?;
+    let address = service.spec.and_then(|spec| spec.cluster_ip).ok_or(DemoError::NoClusterIp)?;
 
     // Bracket an IPv6 address so that it can be the host of a URL.
     Ok(if address.contains(':') { format!("[{address}]") } else { address })
@@ -88,23 +95,24 @@ pub(super) async fn poll_all_replicas(
     let mut responded = BTreeSet::new();
 
     while responded.len() < REPLICAS {
-        match timeout(REQUEST_TIMEOUT, fetch_pod_name(address)).await {
-            // Check the pod name: another host, such as a catch-all gateway, may respond at this address.
-            Ok(Ok(pod)) if is_demo_pod(client, &pod).await? => {
-                if responded.is_empty() {
-                    on_first_response();
-                }
-                responded.insert(pod);
+        // Requests fail while the pods start. Another host, such as a catch-all gateway, may also respond at this
+        // address, so the name in the response is checked.
+        if let Ok(Ok(pod)) = timeout(REQUEST_TIMEOUT, fetch_pod_name(address)).await
+            && is_demo_pod(client, &pod).await?
+        {
+            if responded.is_empty() {
+                on_first_response();
             }
-            _ if Instant::now() > deadline => {
-                let count = responded.len();
-                let why = not_ready_reasons(client).await?;
-                return Err(
-                    format!("{count} of {REPLICAS} replicas answer at http://{address}/; {why}").into()
-                );
-            }
-            _ => sleep(POLL_INTERVAL).await,
+            responded.insert(pod);
+            continue;
         }
+
+        if Instant::now() > deadline {
+            let reasons = not_ready_reasons(client).await?;
+            let count = responded.len();
+            return Err(DemoError::NotReady { count, address: address.to_owned(), reasons }.into());
+        }
+        sleep(POLL_INTERVAL).await;
     }
     Ok(responded)
 }

@@ -28,6 +28,16 @@ const STORE_RELEASE_TIMEOUT: Duration = Duration::from_secs(15);
 #[error("interrupted while starting")]
 pub(super) struct Interrupted;
 
+/// A run has not ended in an orderly way.
+#[derive(Debug, thiserror::Error)]
+enum StopError {
+    #[error("the machine has stopped, but its store is still in use, which keeps the data directory locked")]
+    StoreInUse,
+    #[error("a component has stopped the cluster")]
+    StoppedByComponent,
+}
+
+/// The program that runs the machine, which decides how it reports progress and how it restarts.
 #[derive(Clone, Copy)]
 pub(super) enum Owner {
     /// The machine is the whole program, with its terminal. It ends with the request if a restart `needs_exec`.
@@ -116,8 +126,7 @@ impl Lifecycle {
             return Ok(());
         }
         std::thread::Builder::new().name("store-release".into()).spawn(move || runtime.block_on(release))?;
-        Err("the machine has stopped, but its store is still in use, which keeps the data directory locked"
-            .into())
+        Err(StopError::StoreInUse.into())
     }
 
     /// Leaves the lock to the end of the process, so that there is no need to wait for the store.
@@ -174,7 +183,7 @@ impl Lifecycle {
         let has_task_failed = supervisor.shutdown().is_cancelled();
         let error = match supervisor.stop().await {
             Err(failure) if has_task_failed => failure.into(),
-            _ => ended.unwrap_or_else(|| "a component has stopped the cluster".into()),
+            _ => ended.unwrap_or_else(|| StopError::StoppedByComponent.into()),
         };
         Err(revert::after_failure(&self.data_dir, error))
     }

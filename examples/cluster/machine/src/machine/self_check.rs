@@ -17,6 +17,20 @@ use crate::resolve::{ResolvedMachine, cluster_dns};
 use crate::state::pki;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
+const MAX_STDERR_BYTES: u64 = 4096;
+
+/// A failure of the command that runs in a demo pod.
+#[derive(Debug, thiserror::Error)]
+enum ExecError {
+    #[error("timed out")]
+    Timeout,
+    #[error("no status")]
+    NoStatus,
+    #[error("no output")]
+    NoStderr,
+    #[error("{stderr}")]
+    Failed { stderr: String },
+}
 
 /// Deploys and queries the demo app. A failure is only reported, so that the cluster stays up for debugging.
 pub(super) async fn run(machine: &ResolvedMachine, admin: &Client, progress: &mut Progress) {
@@ -62,7 +76,7 @@ async fn check(machine: &ResolvedMachine, admin: &Client, progress: &mut Progres
 
     let result = tokio::time::timeout(TIMEOUT, request_from_pod(machine, pod, &url)).await;
     result
-        .unwrap_or_else(|_| Err("timed out".into()))
+        .unwrap_or_else(|_| Err(ExecError::Timeout.into()))
         .map_err(|error| format!("from the pod {pod}: {error}"))?;
     progress.ready("self-check", &format!("{pod} reaches {url}"));
     Ok(())
@@ -76,12 +90,12 @@ async fn request_from_pod(machine: &ResolvedMachine, pod: &str, url: &str) -> Re
 
     let streams = AttachParams::default().stdout(false);
     let mut process = Api::<Pod>::default_namespaced(client).exec(pod, ["get", url], &streams).await?;
-    let status = process.take_status().ok_or("no status")?;
+    let status = process.take_status().ok_or(ExecError::NoStatus)?;
     let mut stderr = String::new();
-    process.stderr().ok_or("no output")?.take(4096).read_to_string(&mut stderr).await?;
+    process.stderr().ok_or(ExecError::NoStderr)?.take(MAX_STDERR_BYTES).read_to_string(&mut stderr).await?;
 
     match status.await.and_then(|status| status.status).as_deref() {
         Some("Success") => Ok(()),
-        _ => Err(stderr.trim().into()),
+        _ => Err(ExecError::Failed { stderr: stderr.trim().to_owned() }.into()),
     }
 }

@@ -21,17 +21,22 @@ const MAX_NAMES: u8 = 8;
 
 /// Returns the first line of startup output, which describes what is about to run.
 pub(super) fn greeting(node: &LocalNode, in_process_store: Option<&StoreSpec>) -> String {
-    let how = match (host::is_root(), &node.runtime) {
-        (_, RuntimeKind::Custom | RuntimeKind::Fake) if node.has_pod_files => {
-            "containers run in this program's own runtime"
-        }
-        (false, RuntimeKind::Fake) => "containers are simulated and Services are served from user space",
-        (_, RuntimeKind::Custom | RuntimeKind::Fake) => "containers are simulated",
-        (_, RuntimeKind::Embedded) if host_network::is_separate() => {
+    let how = match &node.runtime {
+        RuntimeKind::Embedded if host_network::is_separate() => {
             "containers run rootless in the embedded runtime"
         }
-        (_, RuntimeKind::Embedded) => "containers run in the embedded runtime",
-        (_, RuntimeKind::Cri(_)) => "containers run in a CRI runtime",
+        RuntimeKind::Embedded => "containers run in the embedded runtime",
+        RuntimeKind::Cri(_) => "containers run in a CRI runtime",
+        RuntimeKind::Custom | RuntimeKind::Fake => {
+            // The kind does not tell whether containers are real, since a decorator may replace the fake runtime.
+            if node.has_pod_files {
+                "containers run in this program's own runtime"
+            } else if node.runtime == RuntimeKind::Fake && !host::is_root() {
+                "containers are simulated and Services are served from user space"
+            } else {
+                "containers are simulated"
+            }
+        }
     };
 
     let mode = if in_process_store.is_none() { "as static pods" } else { "in one process" };

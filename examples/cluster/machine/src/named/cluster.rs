@@ -497,10 +497,14 @@ impl NamedCluster {
     async fn lock(&self) -> Result<StateDir, Failure> {
         let deadline = Instant::now() + LOCK_TIMEOUT;
         loop {
-            match StateDir::lock(&self.dir) {
-                Err(error)
-                    if ErrorKind::of(&*error) == ErrorKind::DataDirInUse && Instant::now() < deadline => {}
-                outcome => return outcome,
+            let error = match StateDir::lock(&self.dir) {
+                Ok(lock) => return Ok(lock),
+                Err(error) => error,
+            };
+
+            let is_held_by_another = ErrorKind::of(&*error) == ErrorKind::DataDirInUse;
+            if !is_held_by_another || Instant::now() >= deadline {
+                return Err(error);
             }
             tokio::time::sleep(LOCK_POLL_INTERVAL).await;
         }

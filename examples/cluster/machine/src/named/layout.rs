@@ -84,8 +84,28 @@ impl ClusterRecord {
 #[derive(Serialize, Deserialize)]
 struct ProcessRecord<T> {
     /// The device and inode of the cluster's directory. A copy of it must not stop the original's processes.
-    directory: (u64, u64),
+    directory: DirectoryId,
     process: T,
+}
+
+/// The identity of a directory, which is stored as the array `[device, inode]`.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "[u64; 2]", into = "[u64; 2]")]
+struct DirectoryId {
+    device: u64,
+    inode: u64,
+}
+
+impl From<[u64; 2]> for DirectoryId {
+    fn from([device, inode]: [u64; 2]) -> Self {
+        Self { device, inode }
+    }
+}
+
+impl From<DirectoryId> for [u64; 2] {
+    fn from(id: DirectoryId) -> Self {
+        [id.device, id.inode]
+    }
 }
 
 /// Records a process. The file is not synced, because a power loss also ends the process.
@@ -98,7 +118,14 @@ pub(super) fn write_process(dir: &Path, name: &str, process: &impl Serialize) ->
 
 /// Returns a recorded process, which may have exited.
 pub(super) fn read_process<T: DeserializeOwned>(dir: &Path, name: &str) -> Option<T> {
-    let record: ProcessRecord<T> = json_file::read(&process_file(dir, name)).ok()??;
+    let record = match json_file::read::<ProcessRecord<T>>(&process_file(dir, name)) {
+        Ok(record) => record?,
+        // The record is not synced, so a power loss may have damaged it.
+        Err(error) => {
+            tracing::debug!(%error, process = name, "ignoring a process record that cannot be read");
+            return None;
+        }
+    };
     if record.directory != identity(dir).ok()? {
         return None;
     }
@@ -128,6 +155,6 @@ pub(super) fn below(root: impl AsRef<Path>, path: impl AsRef<Path>) -> PathBuf {
     root.as_ref().join(path.trim_prefix("/"))
 }
 
-fn identity(dir: &Path) -> io::Result<(u64, u64)> {
-    fs::metadata(dir).map(|dir| (dir.dev(), dir.ino()))
+fn identity(dir: &Path) -> io::Result<DirectoryId> {
+    fs::metadata(dir).map(|dir| DirectoryId { device: dir.dev(), inode: dir.ino() })
 }

@@ -2,8 +2,6 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use kube_cluster_compose::Failure;
-
 use super::layout::{NODE_DATA_DIR, NODE_LAYER_CACHE, NODE_PROGRAM};
 use super::{Mount, NamedNode};
 
@@ -23,6 +21,21 @@ const WITHOUT_EFFECT: [(&str, &str); 5] = [
     ("/kind", "nodes do not run kubeadm"),
 ];
 
+/// A refused mount. Its `target` is the path in the node.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum MountError {
+    #[error("a mount on {} would keep no volume: mount {}, writable", .target.display(), VOLUMES)]
+    KeepsNoVolume { target: PathBuf },
+    #[error("a mount on {} would have no effect: {remedy}", .target.display())]
+    NoEffect { target: PathBuf, remedy: &'static str },
+    #[error("the node uses {}", .target.display())]
+    InLayerCache { target: PathBuf },
+    #[error("the mount {}:{} needs absolute paths without `..`", .host.display(), .target.display())]
+    NotAbsolute { host: PathBuf, target: PathBuf },
+    #[error("cannot mount on {}: the node uses {path}", .target.display())]
+    Reserved { target: PathBuf, path: &'static str },
+}
+
 /// Returns the directory for a node's volumes, if a mount of the user's is meant for them.
 pub(super) fn volumes_dir(node: &NamedNode) -> Option<PathBuf> {
     let is_mounted = node.spec.mounts.iter().any(|mount| mount.node == *VOLUMES && !mount.read_only);
@@ -30,32 +43,32 @@ pub(super) fn volumes_dir(node: &NamedNode) -> Option<PathBuf> {
 }
 
 /// Refuses a mount that would not do what it does in kind. Clusters of earlier releases may have one.
-pub(super) fn check_effect(mount: &Mount) -> Result<(), Failure> {
-    let target = mount.node.display();
-    if mount.node.starts_with(VOLUMES) && (mount.node != *VOLUMES || mount.read_only) {
-        return Err(format!("a mount on {target} would keep no volume: mount {VOLUMES}, writable").into());
-    }
+pub(super) fn check_effect(mount: &Mount) -> Result<(), MountError> {
+    let target = mount.node.clone();
 
-    match WITHOUT_EFFECT.into_iter().find(|(path, _)| mount.node == **path) {
-        Some((_, remedy)) => Err(format!("a mount on {target} would have no effect: {remedy}").into()),
-        None if mount.node.starts_with(NODE_LAYER_CACHE) => Err(format!("the node uses {target}").into()),
-        None => Ok(()),
+    let keeps_volumes = target == *VOLUMES && !mount.read_only;
+    if target.starts_with(VOLUMES) && !keeps_volumes {
+        return Err(MountError::KeepsNoVolume { target });
     }
+    if let Some((_, remedy)) = WITHOUT_EFFECT.into_iter().find(|(path, _)| target == **path) {
+        return Err(MountError::NoEffect { target, remedy });
+    }
+    if target.starts_with(NODE_LAYER_CACHE) {
+        return Err(MountError::InLayerCache { target });
+    }
+    Ok(())
 }
 
-pub(super) fn check(Mount { host, node, .. }: &Mount) -> Result<(), Failure> {
+/// Refuses a mount with a relative path, or one that overlaps the node's own files.
+pub(super) fn check(Mount { host, node, .. }: &Mount) -> Result<(), MountError> {
     if !host.is_absolute()
         || !node.is_absolute()
         || node.components().any(|part| part == Component::ParentDir)
     {
-        return Err(format!(
-            "the mount {}:{} needs absolute paths without `..`",
-            host.display(),
-            node.display()
-        )
-        .into());
+        return Err(MountError::NotAbsolute { host: host.clone(), target: node.clone() });
     }
 
+    // This path is in the kubelet's directory, but the node mounts the file elsewhere.
     if node == REGISTRY_LOGIN {
         return Ok(());
     }
@@ -71,7 +84,7 @@ pub(super) fn check(Mount { host, node, .. }: &Mount) -> Result<(), Failure> {
         "/run/cluster",
     ];
     match reserved.into_iter().find(|path| node.starts_with(path) || Path::new(path).starts_with(node)) {
-        Some(path) => Err(format!("cannot mount on {}: the node uses {path}", node.display()).into()),
+        Some(path) => Err(MountError::Reserved { target: node.clone(), path }),
         None => Ok(()),
     }
 }

@@ -8,8 +8,7 @@ use std::process::Command;
 use kube_cluster_programs::failure::ErrorKind;
 
 use super::layout::{self, CONFIG, NODE_DATA_DIR, NODES};
-use super::plan::GATEWAY;
-use super::{NodeRole, NodeSpec, helper};
+use super::{NodeRole, NodeSpec, helper, plan};
 use crate::Error;
 use crate::host::rootless::process::Process;
 
@@ -85,6 +84,6 @@ impl NamedNode {
 
     /// Whether this node creates the cluster, which the others join.
     pub(super) fn is_first(&self) -> bool {
-        GATEWAY.hosts().nth(1) == Some(self.ip)
+        plan::node_addresses().next() == Some(self.ip)
     }
 }

@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 use ipnet::{IpNet, Ipv4Net};
@@ -27,17 +27,51 @@ const MAX_NAME_LENGTH: usize = 47;
 /// The threshold of disk usage, in percent, that turns the kubelet's image garbage collection off.
 const IMAGE_GC_OFF: u8 = 100;
 
+/// An invalid name or spec of a cluster.
+#[derive(Debug, thiserror::Error)]
+enum SpecError {
+    #[error(
+        "{name:?} is not a DNS label, or several with dots, of at most {} lower-case letters, digits and inner hyphens",
+        MAX_NAME_LENGTH
+    )]
+    Name { name: String },
+    #[error("a cluster needs a control plane node, and has at most {} nodes", MAX_NODES)]
+    NodeCount,
+    #[error("the cluster has no node")]
+    NoNode,
+    #[error("no address is free")]
+    NoFreeAddress,
+    #[error("a worker has no settings for backups and the API server's certificate")]
+    MaintenanceOnWorker,
+    #[error("--private-registry would replace --registry and the mirrors: list them in that file")]
+    RegistryConflict,
+    #[error("{flag} is {value}, and cannot change")]
+    Immutable { flag: String, value: String },
+    #[error("{range}: a named cluster does not support IPv6")]
+    Ipv6Range { range: IpNet },
+    #[error("{range} overlaps the nodes' network {nodes}")]
+    OverlapsNodes { range: IpNet, nodes: IpNet },
+    #[error("the label {key}={value}: {cause}")]
+    Label { key: String, value: String, cause: String },
+    #[error("{host} cannot forward to port 0")]
+    ZeroNodePort { host: SocketAddr },
+}
+
 pub(super) fn check_name(name: &str) -> Result<(), Failure> {
     if dns1123_subdomain(name).is_empty() && name.len() <= MAX_NAME_LENGTH {
         return Ok(());
     }
-    Err(format!("{name:?} is not a DNS label, or several with dots, of at most {MAX_NAME_LENGTH} lower-case letters, digits and inner hyphens").into())
+    Err(SpecError::Name { name: name.to_owned() }.into())
+}
+
+/// Returns the addresses of nodes, in the order in which they are given out. The network's first is the gateway's.
+pub(super) fn node_addresses() -> impl Iterator<Item = Ipv4Addr> {
+    GATEWAY.hosts().skip(1)
 }
 
 /// Returns the nodes, control plane nodes first. The first one creates the cluster.
 pub(super) fn nodes(name: &str, spec: &ClusterSpec, dir: &Path) -> Vec<NamedNode> {
-    // The network's first address is the gateway's.
-    let mut addresses = GATEWAY.hosts().skip(1);
+    let mut addresses = node_addresses();
     let mut nodes = Vec::new();
 
     for role in [NodeRole::ControlPlane, NodeRole::Worker] {
@@ -69,9 +103,7 @@ impl ClusterSpec {
     pub(super) fn check(&self) -> Result<(), Failure> {
         if !self.nodes.iter().any(|node| node.role == NodeRole::ControlPlane) || self.nodes.len() > MAX_NODES
         {
-            return Err(
-                format!("a cluster needs a control plane node, and has at most {MAX_NODES} nodes").into()
-            );
+            return Err(SpecError::NodeCount.into());
         }
 
         check_ranges(&self.first_machine()?.cidrs())?;
@@ -100,7 +132,7 @@ impl ClusterSpec {
         let number = peers.filter_map(|other| other.identity).map(|it| it.number + 1).max().unwrap_or(1);
 
         let taken: Vec<_> = self.nodes.iter().filter_map(|other| other.identity).map(|it| it.ip).collect();
-        let ip = GATEWAY.hosts().skip(1).find(|ip| !taken.contains(ip)).ok_or("no address is free")?;
+        let ip = node_addresses().find(|ip| !taken.contains(ip)).ok_or(SpecError::NoFreeAddress)?;
 
         self.nodes.push(NodeSpec { identity: Some(NodeIdentity { number, ip }), ..node });
         Ok(ip)
@@ -119,7 +151,7 @@ impl ClusterSpec {
 
     /// Returns the configuration that has the cluster's ranges and its cluster-wide settings.
     pub(super) fn first_machine(&self) -> Result<MachineConfig, Failure> {
-        self.machine(self.unnamed_nodes().first().ok_or("the cluster has no node")?)
+        self.machine(self.unnamed_nodes().first().ok_or(SpecError::NoNode)?)
     }
 
     /// Returns a node's configuration. Each layer overrides those before it: the fields of the spec, the cluster's
@@ -188,15 +220,13 @@ impl ClusterSpec {
         if node.role() == NodeRole::Worker {
             config.roles.check_worker()?;
             if config.maintenance != MaintenanceConfig::default() {
-                return Err("a worker has no settings for backups and the API server's certificate".into());
+                return Err(SpecError::MaintenanceOnWorker.into());
             }
         }
 
         let has_registries = self.registry.is_some() || !self.mirrors.is_empty();
         if has_registries && config.node.images.private_registry.is_some() {
-            return Err(
-                "--private-registry would replace --registry and the mirrors: list them in that file".into(),
-            );
+            return Err(SpecError::RegistryConflict.into());
         }
         Ok(config.validate()?)
     }
@@ -209,19 +239,19 @@ impl ClusterSpec {
 
 fn check_unchanged<T: PartialEq + std::fmt::Display>(flag: &str, old: &T, new: &T) -> Result<(), Failure> {
     if old != new {
-        return Err(format!("{flag} is {old}, and cannot change").into());
+        return Err(SpecError::Immutable { flag: flag.to_owned(), value: old.to_string() }.into());
     }
     Ok(())
 }
 
-fn check_ranges(ranges: &ResolvedCidrs) -> Result<(), Failure> {
+fn check_ranges(ranges: &ResolvedCidrs) -> Result<(), SpecError> {
     let nodes = IpNet::from(GATEWAY.trunc());
     for range in ranges.primary().into_values() {
         if range.addr().is_ipv6() {
-            return Err(format!("{range}: a named cluster does not support IPv6").into());
+            return Err(SpecError::Ipv6Range { range });
         }
         if range.contains(&nodes) || nodes.contains(&range) {
-            return Err(format!("{range} overlaps the nodes' network {nodes}").into());
+            return Err(SpecError::OverlapsNodes { range, nodes });
         }
     }
     Ok(())
@@ -230,12 +260,12 @@ fn check_ranges(ranges: &ResolvedCidrs) -> Result<(), Failure> {
 fn check_node(node: &NodeSpec) -> Result<(), Failure> {
     for (key, value) in &node.labels {
         if let Some(cause) = label_key(key).into_iter().chain(label_value(value)).next() {
-            return Err(format!("the label {key}={value}: {cause}").into());
+            return Err(SpecError::Label { key: key.clone(), value: value.clone(), cause }.into());
         }
     }
 
     if let Some(port) = node.ports.iter().find(|port| port.node_port == 0) {
-        return Err(format!("{} cannot forward to port 0", port.host).into());
+        return Err(SpecError::ZeroNodePort { host: port.host }.into());
     }
     node.settings.check_for_one_node()?;
 

@@ -57,6 +57,7 @@ pub(super) async fn wait(client: &Client, spec: &ClusterSpec, nodes: &[NamedNode
     retry(|| async { Ok(accounts.get("default").await.map(drop)?) }).await?;
 
     for node in nodes {
+        // A node that uses CNI plugins is not Ready until the user has installed one, which follows the start.
         if !spec.machine(node)?.node.cni.is_on() {
             retry(|| check_node(client, &node.name)).await?;
         }
@@ -89,6 +90,8 @@ async fn check_node(client: &Client, name: &str) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Repeats `attempt` until it succeeds. The deadline also interrupts an attempt that hangs, and the error is then that
+/// of the last completed one.
 async fn retry<F: Future<Output = Result<(), Failure>>>(attempt: impl Fn() -> F) -> Result<(), Failure> {
     let deadline = Instant::now() + TIMEOUT;
     let mut cause = Failure::from("the API server does not respond");

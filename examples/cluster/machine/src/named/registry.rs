@@ -8,6 +8,7 @@ use std::path::Path;
 use http::uri::Authority;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Client;
+use kube::api::ObjectMeta;
 use kube_cluster_compose::{Failure, objects};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -85,13 +86,13 @@ pub(super) fn add_mirrors(data_dir: &Path, mirrors: &BTreeMap<String, Vec<String
 /// Tells tools such as Tilt where to push images (KEP-1755).
 pub(super) async fn announce(client: &Client, registry: &str, endpoint: SocketAddr) -> Result<(), Failure> {
     let hosting = format!("host: \"{registry}\"\nhostFromClusterNetwork: \"{endpoint}\"\n");
-    let config_map = json!({
-        "apiVersion": "v1",
-        "kind": "ConfigMap",
-        "metadata": {"name": "local-registry-hosting"},
-        "data": {"localRegistryHosting.v1": hosting},
-    });
+    let config_map = ConfigMap {
+        metadata: ObjectMeta { name: Some("local-registry-hosting".to_owned()), ..ObjectMeta::default() },
+        data: Some(BTreeMap::from([("localRegistryHosting.v1".to_owned(), hosting)])),
+        ..ConfigMap::default()
+    };
 
+    let config_map = serde_json::to_value(config_map)?;
     objects::put(&objects::namespaced::<ConfigMap>(client, "kube-public"), config_map).await
 }
 

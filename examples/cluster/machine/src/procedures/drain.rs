@@ -15,6 +15,17 @@ use tokio::time::{Instant, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+#[derive(Debug, thiserror::Error)]
+enum DrainError {
+    #[error(
+        "failed to evict pods: {}. A PodDisruptionBudget may be blocking them. The node stays cordoned until `kubectl uncordon {node}`",
+        .pods.join(", ")
+    )]
+    Timeout { node: String, pods: Vec<String> },
+    #[error("these pods or their data would be lost: {}; delete them, or run `kubectl drain` first", .losses.join(", "))]
+    DataLoss { losses: Vec<String> },
+}
+
 /// Cordons the node, evicts its pods, and waits until they have terminated.
 pub(super) async fn drain(
     client: &Client,
@@ -44,11 +55,7 @@ pub(super) async fn drain(
         let names: Vec<_> = remaining.iter().map(name).collect();
         activity.set_detail(format!("{} left: {}", names.len(), names.join(", ")));
         if started.elapsed() >= timeout {
-            return Err(format!(
-                "failed to evict pods: {}. A PodDisruptionBudget may be blocking them. The node stays cordoned until `kubectl uncordon {node}`",
-                names.join(", ")
-            )
-            .into());
+            return Err(DrainError::Timeout { node: node.to_owned(), pods: names }.into());
         }
 
         // The client retries a blocked eviction for minutes, which must delay neither the other pods nor the timeout.
@@ -81,11 +88,7 @@ pub(crate) async fn check_pods(client: &Client, node: &str) -> Result<(), Failur
     if losses.is_empty() {
         return Ok(());
     }
-    let losses = losses.join(", ");
-    Err(format!(
-        "these pods or their data would be lost: {losses}; delete them, or run `kubectl drain` first"
-    )
-    .into())
+    Err(DrainError::DataLoss { losses }.into())
 }
 
 /// Returns whether the pod runs for a DaemonSet that no longer exists.

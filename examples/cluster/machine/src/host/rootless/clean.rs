@@ -1,7 +1,7 @@
 //! Removes the pods of a rootless node, and ends its namespaces.
 
-use std::path::Path;
-use std::process::Command;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitStatus};
 use std::time::Duration;
 use std::{fs, io};
 
@@ -14,6 +14,14 @@ use super::{cgroup, entry, members, pasta, resolv_conf, state_dir};
 /// The first argument of the process that removes the pods. The second is the data directory, and the third the
 /// longest grace period in seconds.
 pub(crate) const ARGUMENT: &str = "kube-rootless-clean";
+
+#[derive(Debug, thiserror::Error)]
+enum CleanError {
+    #[error("the pods of {} are rootless: run --clean as its owner", .data_dir.display())]
+    NotOwner { data_dir: PathBuf },
+    #[error("removing the pods has failed ({0})")]
+    ChildFailed(ExitStatus),
+}
 
 /// Whether the data directory has been used rootless since it was last cleaned. Root needs no namespaces to
 /// remove the files of stopped pods.
@@ -29,9 +37,7 @@ pub(crate) fn has_state(data_dir: &Path) -> bool {
 /// them, which takes their mounts and network along. The caller holds the data directory's lock.
 pub(crate) async fn clean(data_dir: &Path, max_grace_period: Duration) -> Result<(), Failure> {
     if host::is_root() {
-        return Err(
-            format!("the pods of {} are rootless: run --clean as its owner", data_dir.display()).into()
-        );
+        return Err(CleanError::NotOwner { data_dir: data_dir.to_owned() }.into());
     }
 
     let holder = Holder::find_or_start(data_dir).await?;
@@ -44,7 +50,7 @@ pub(crate) async fn clean(data_dir: &Path, max_grace_period: Duration) -> Result
         .status()
         .await?;
     if !status.success() {
-        return Err(format!("removing the pods has failed ({status})").into());
+        return Err(CleanError::ChildFailed(status).into());
     }
 
     members::kill_all(&holder.process).await?;

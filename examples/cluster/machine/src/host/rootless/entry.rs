@@ -14,7 +14,7 @@ use kube_shared_transport::host_network;
 use rustix::thread::{ThreadNameSpaceType as Namespace, move_into_thread_name_spaces};
 
 use super::cgroup;
-use super::holder::{EXITED, Holder};
+use super::holder::{Holder, HolderError};
 use super::process::Process;
 use crate::host::helper_hook;
 
@@ -24,17 +24,32 @@ pub(crate) const HOLDER_VARIABLE: &str = "KUBE_ROOTLESS_HOLDER";
 
 static HOST_NETWORKS: OnceLock<Vec<Network>> = OnceLock::new();
 
+/// A reason why this process cannot restart in the holder's namespaces.
+#[derive(Debug, thiserror::Error)]
+enum EntryError {
+    #[error("a rootless node needs a program that starts with `machine::main`")]
+    MissingHook,
+    #[error(
+        "this session cannot reach the pods' cgroup {group}: log in as their user, or remove them with --clean"
+    )]
+    UnreachableCgroup { group: String },
+}
+
 /// Enters the namespaces of `holder`, the value of [`HOLDER_VARIABLE`]. This takes two runs: the first enters the user,
 /// mount and IPC namespaces and re-executes the process, and the second enters the network namespace.
 pub(crate) fn enter(holder: &str) -> Result<(), Failure> {
     let holder: Process = serde_json::from_str(holder)?;
-    let pidfd = holder.open().ok_or(EXITED)?;
-    if fs::read_link("/proc/self/ns/user")? != fs::read_link(holder.proc_dir().join("ns/user"))? {
+    let pidfd = holder.open().ok_or(HolderError::Exited)?;
+
+    let is_first_run =
+        fs::read_link("/proc/self/ns/user")? != fs::read_link(holder.proc_dir().join("ns/user"))?;
+    if is_first_run {
         let program = program()?;
         let dir = std::env::current_dir();
 
         let namespaces = Namespace::USER | Namespace::MOUNT | Namespace::INTER_PROCESS_COMMUNICATION;
         move_into_thread_name_spaces(pidfd.as_fd(), namespaces)?;
+        // Entering a mount namespace resets the working directory. One that is inaccessible there stays reset.
         let _inaccessible = dir.and_then(std::env::set_current_dir);
 
         // Shims run from a clone of the executable's mount, which must belong to this mount namespace.
@@ -54,7 +69,7 @@ pub(crate) fn host_networks() -> Vec<Network> {
 /// Returns this executable, which can serve as the holder and enter its namespaces.
 pub(super) fn program() -> Result<PathBuf, Failure> {
     if !helper_hook::is_installed() {
-        return Err("a rootless node needs a program that starts with `machine::main`".into());
+        return Err(EntryError::MissingHook.into());
     }
     Ok(std::env::current_exe()?)
 }
@@ -77,10 +92,6 @@ pub(super) fn exec(holder: &Holder) -> Result<Infallible, Failure> {
 }
 
 /// Returns a command that runs `program` in a systemd scope, from which its children can move to `group`.
-fn in_reach_of(group: &str, program: &Path) -> Result<Command, Failure> {
-    let Some(command) = cgroup::in_scope(program, &[]) else {
-        let remedy = "log in as their user, or remove them with --clean";
-        return Err(format!("this session cannot reach the pods' cgroup {group}: {remedy}").into());
-    };
-    Ok(command)
+fn in_reach_of(group: &str, program: &Path) -> Result<Command, EntryError> {
+    cgroup::in_scope(program, &[]).ok_or_else(|| EntryError::UnreachableCgroup { group: group.to_owned() })
 }

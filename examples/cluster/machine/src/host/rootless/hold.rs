@@ -26,6 +26,16 @@ use crate::host::preflight::runtime;
 /// The first argument of a holder. The second is the data directory.
 pub(crate) const ARGUMENT: &str = "kube-rootless-holder";
 
+#[derive(Debug, thiserror::Error)]
+enum StepError {
+    /// The parent has closed stdin before the last step.
+    #[error("cancelled")]
+    Cancelled,
+    #[error("nftables does not work ({source}): {}", runtime::MODULES_REMEDY)]
+    Nftables { source: Failure },
+}
+
+/// Takes all steps, and then holds the namespaces until it is killed. Returns only if a step fails.
 pub(crate) fn run(data_dir: &Path) -> ExitCode {
     if let Err(error) = set_up(data_dir) {
         return fail_step(&error);
@@ -63,15 +73,15 @@ fn set_up(data_dir: &Path) -> Result<(), Failure> {
 
     next_step()?;
     runtime::check_host(data_dir)?;
-    probe_nftables()
-        .map_err(|error| format!("nftables does not work ({error}): {}", runtime::MODULES_REMEDY))?;
+    probe_nftables().map_err(|source| StepError::Nftables { source })?;
     next_step().map(drop)
 }
 
 /// Reports success, and waits for the next step's argument.
 pub(crate) fn next_step() -> Result<String, Failure> {
     writeln!(io::stdout())?;
-    Ok(io::stdin().lines().next().ok_or("cancelled")??)
+    let line = io::stdin().lines().next().ok_or(StepError::Cancelled)?;
+    Ok(line?)
 }
 
 /// Installs kube-proxy's rules, which need several modules, without any Service.

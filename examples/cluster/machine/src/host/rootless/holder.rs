@@ -13,7 +13,19 @@ use serde::{Deserialize, Serialize};
 use super::process::Process;
 use super::{cgroup, entry, id_map, limitation, members, state_dir};
 
-pub(super) const EXITED: &str = "the holder of the namespaces has exited";
+/// A failed exchange with the holder.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HolderError {
+    #[error("the holder of the namespaces has exited")]
+    Exited,
+    #[error("no pipe to the holder")]
+    NoStdin,
+    #[error("no pipe from the holder")]
+    NoStdout,
+    /// The holder has failed at a step, and has reported this line.
+    #[error("{report}")]
+    StepFailed { report: String },
+}
 
 /// The holder, as recorded in the data directory.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -97,12 +109,12 @@ impl StartingHolder {
             None => Self::spawn(Command::new(&program), role, dir)?,
         };
 
-        let process = Process::find(starting.child.id()).ok_or(EXITED)?;
+        let process = Process::find(starting.child.id()).ok_or(HolderError::Exited)?;
         starting.cgroup = cgroup::delegate(&process, has_scope);
         starting.create_namespaces(&process).map_err(limitation::namespaces_denied)?;
         starting.step(Step::CheckHost)?;
 
-        let user_namespace = members::user_namespace(&process.proc_dir()).ok_or(EXITED)?;
+        let user_namespace = members::user_namespace(&process.proc_dir()).ok_or(HolderError::Exited)?;
         Ok((Holder { process, user_namespace, cgroup: starting.cgroup.clone() }, starting))
     }
 
@@ -142,21 +154,21 @@ impl StartingHolder {
             Step::CreateUserNamespace | Step::CheckHost | Step::Keep => "",
         };
 
-        let input = self.child.stdin.as_mut().ok_or("no pipe to the holder")?;
+        let input = self.child.stdin.as_mut().ok_or(HolderError::NoStdin)?;
         Ok(writeln!(input, "{argument}")?)
     }
 
     /// Reads the report of a step, which is an empty line or the error.
     fn receive(&mut self) -> Result<(), Failure> {
-        let output = self.child.stdout.as_mut().ok_or("no pipe from the holder")?;
+        let output = self.child.stdout.as_mut().ok_or(HolderError::NoStdout)?;
         let mut line = String::new();
         if BufReader::new(output).read_line(&mut line)? == 0 {
-            return Err(EXITED.into());
+            return Err(HolderError::Exited.into());
         }
 
         match line.trim() {
             "" => Ok(()),
-            error => Err(error.into()),
+            report => Err(HolderError::StepFailed { report: report.to_owned() }.into()),
         }
     }
 }

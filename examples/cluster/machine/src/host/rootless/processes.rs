@@ -44,13 +44,18 @@ fn kill_once(is_selected: impl Fn(&Path) -> bool) -> usize {
         let Some(pid) = pid(&process) else { continue };
         let Ok(pidfd) = pidfd_open(pid, PidfdFlags::empty()) else { continue };
 
-        if is_selected(&process) && parent(&process).is_some() {
+        if is_selected(&process) && !has_exited(&process) {
             // A process that survives is found again by the next pass.
             let _ = pidfd_send_signal(pidfd, Signal::KILL);
             count += 1;
         }
     }
     count
+}
+
+/// Whether a process is gone or a zombie. A zombie stays in `/proc` until it is reaped, however often it is killed.
+fn has_exited(process: &Path) -> bool {
+    parent(process).is_none()
 }
 
 pub(crate) fn pid(process: &Path) -> Option<Pid> {

@@ -16,8 +16,12 @@ use crate::state::last_runtime::LastRuntime;
 
 /// Returns the value of `--runtime` that has the configured effect.
 pub(crate) fn runtime_name(machine: &MachineConfig) -> String {
+    // A custom runtime takes the place of whichever one is configured.
+    if machine.backends.has_runtime() {
+        return "custom".to_owned();
+    }
+
     match &machine.node.runtime {
-        _ if machine.backends.has_runtime() => "custom".to_owned(),
         Some(runtime) => runtime.to_string(),
         None if host::is_root() => RuntimeChoice::Embedded.to_string(),
         None => RuntimeChoice::Rootless.to_string(),
@@ -47,20 +51,27 @@ pub(crate) async fn select_runtime(
         )));
     }
 
-    let outcome = match &machine.node.runtime {
-        _ if is_requested(machine) => enter(machine).await.map(drop),
-        Some(RuntimeChoice::Rootless) => {
-            return Err(ErrorKind::InvalidConfig.because("--runtime rootless is not for root: use embedded"));
+    let outcome = if is_requested(machine) {
+        // On success, this replaces the process.
+        enter(machine).await.map(drop)
+    } else {
+        match &machine.node.runtime {
+            Some(RuntimeChoice::Rootless) => {
+                let message = "--runtime rootless is not for root: use embedded";
+                return Err(ErrorKind::InvalidConfig.because(message));
+            }
+            Some(RuntimeChoice::Auto) => runtime::check_host(&machine.data_dir),
+            // Any other configuration leaves nothing to choose.
+            _ => Ok(()),
         }
-        Some(RuntimeChoice::Auto) => runtime::check_host(&machine.data_dir),
-        _ => return Ok(None),
     };
     let Err(cause) = outcome else { return Ok(None) };
 
     // Simulated containers must not take the place of real ones.
     let was_real = LastRuntime::read(&machine.data_dir).is_some_and(|runtime| !runtime.is_simulated());
+    let may_simulate = !has_holder && !was_real;
     match &machine.node.runtime {
-        Some(RuntimeChoice::Auto) if !has_holder && !was_real => {
+        Some(RuntimeChoice::Auto) if may_simulate => {
             progress.say(&format!("no real containers, because {cause}"));
             Ok(Some(RuntimeChoice::Fake))
         }

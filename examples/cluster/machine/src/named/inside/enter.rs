@@ -11,13 +11,26 @@ use rustix::thread::{ThreadNameSpaceType as Namespace, move_into_thread_name_spa
 
 use crate::host::rootless::process::Process;
 
+/// As in a shell, death by a signal becomes this exit code plus the signal's number.
+const SIGNAL_EXIT_BASE: i32 = 128;
+
+#[derive(Debug, thiserror::Error)]
+enum EnterError {
+    #[error("the node has stopped")]
+    NodeStopped,
+    #[error("no command")]
+    NoCommand,
+    #[error("{}: {source}", .program.display())]
+    Spawn { program: OsString, source: std::io::Error },
+}
+
 /// Returns the command's exit code. The command is a child, because a process cannot change its own PID namespace.
 pub(in crate::named) fn run(
     init: &OsStr,
     mut command: impl Iterator<Item = OsString>,
 ) -> Result<ExitCode, Failure> {
     let init: Process = serde_json::from_slice(init.as_encoded_bytes())?;
-    let pidfd = init.open().ok_or("the node has stopped")?;
+    let pidfd = init.open().ok_or(EnterError::NodeStopped)?;
 
     let mut namespaces = Namespace::MOUNT
         | Namespace::NETWORK
@@ -29,11 +42,10 @@ pub(in crate::named) fn run(
     }
     move_into_thread_name_spaces(pidfd.as_fd(), namespaces)?;
 
-    let program = command.next().ok_or("no command")?;
+    let program = command.next().ok_or(EnterError::NoCommand)?;
     let status = Command::new(&program).args(command).status();
-    let status = status.map_err(|error| format!("{}: {error}", program.display()))?;
+    let status = status.map_err(|source| EnterError::Spawn { program, source })?;
 
-    // As in a shell, death by a signal becomes 128 plus its number.
-    let code = status.code().or(status.signal().map(|signal| 128 + signal));
+    let code = status.code().or(status.signal().map(|signal| SIGNAL_EXIT_BASE + signal));
     Ok(code.and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from))
 }

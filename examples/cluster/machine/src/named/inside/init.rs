@@ -24,6 +24,20 @@ use crate::named::protocol::{Bootstrap, NodeLaunch, NodeState};
 
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
+/// A reason why the node stops.
+#[derive(Debug, thiserror::Error)]
+enum InitError {
+    #[error("only a cluster's supervisor starts a node")]
+    NotFirstProcess,
+    #[error("the cgroup {group}: {source}")]
+    Cgroup { group: String, source: Failure },
+    #[error("no pipe to the machine")]
+    NoStdin,
+    #[error("its process has exited ({0})")]
+    ExitedBeforeReady(ExitStatus),
+}
+
+/// Runs the node until it fails, and reports the cause to the supervisor.
 pub(in crate::named) fn run(dir: &Path) -> ExitCode {
     let Err(error) = set_up(dir).and_then(supervise);
     NodeState::Stopped(error.to_string()).report();
@@ -32,7 +46,7 @@ pub(in crate::named) fn run(dir: &Path) -> ExitCode {
 
 fn set_up(dir: &Path) -> Result<NodeLaunch, Failure> {
     if !getpid().is_init() {
-        return Err("only a cluster's supervisor starts a node".into());
+        return Err(InitError::NotFirstProcess.into());
     }
     set_parent_process_death_signal(Some(Signal::KILL))?;
     umask(Mode::WGRP | Mode::WOTH);
@@ -40,7 +54,9 @@ fn set_up(dir: &Path) -> Result<NodeLaunch, Failure> {
     let launch = NodeLaunch::read()?;
     rustix::system::sethostname(launch.node.as_bytes())?;
     match &launch.cgroup {
-        Some(group) => enter_cgroup(group).map_err(|error| format!("the cgroup {group}: {error}"))?,
+        Some(group) => {
+            enter_cgroup(group).map_err(|source| InitError::Cgroup { group: group.clone(), source })?
+        }
         None => unshare_mounts_and_cgroups()?,
     }
 
@@ -83,12 +99,17 @@ fn supervise(mut launch: NodeLaunch) -> Result<Infallible, Failure> {
         let mut command = Command::new(NODE_PROGRAM);
         command.args([helper::MACHINE, &launch.node]).stdin(Stdio::piped());
         let mut machine = command.env("NO_PROXY", helper::no_proxy(&launch.cluster.spec)).spawn()?;
-        serde_json::to_writer(machine.stdin.take().ok_or("no pipe to the machine")?, &launch)?;
+        serde_json::to_writer(machine.stdin.take().ok_or(InitError::NoStdin)?, &launch)?;
 
+        // Only a machine that has become ready leaves the marker. Removing it also resets it for the next run.
         let status = reap_until(Pid::from_child(&machine))?;
-        fs::remove_dir(machine::READY_MARKER).map_err(|_| format!("its process has exited ({status})"))?;
+        let was_ready = fs::remove_dir(machine::READY_MARKER).is_ok();
+        if !was_ready {
+            return Err(InitError::ExitedBeforeReady(status).into());
+        }
 
         wait_before_restart();
+        // The first run has joined the cluster or issued the credentials, so later ones only resume.
         launch.bootstrap = Bootstrap::None;
     }
 }

@@ -54,15 +54,22 @@ async fn start() -> Result<Machine, Failure> {
         Bootstrap::Join(credentials) => {
             Machine::join(config, join_request(credentials, node.role())?).await?
         }
-        _ if node.is_first() => Machine::start(config).await?,
-        _ => Machine::join(config, JoinRequest::default()).await?,
+        Bootstrap::None | Bootstrap::Issue(_) => {
+            if node.is_first() {
+                Machine::start(config).await?
+            } else {
+                // The node has joined before, and an empty request resumes that join.
+                Machine::join(config, JoinRequest::default()).await?
+            }
+        }
     };
     let credentials = match launch.bootstrap {
         Bootstrap::Issue(role) => Some(admin::issue(role).await?),
-        _ => None,
+        Bootstrap::None | Bootstrap::Join(_) => None,
     };
 
     if node.spec.mounts.iter().any(|mount| mount.node == *mounts::REGISTRY_LOGIN) {
+        // The login is mounted outside the kubelet's directory. An earlier start may have linked it already.
         let link = Path::new(NODE_DATA_DIR).join("kubelet/config.json");
         let _exists = std::os::unix::fs::symlink(root::DOCKER_CONFIG, link);
     }

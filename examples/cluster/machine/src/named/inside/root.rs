@@ -58,6 +58,21 @@ const SYSTEM_PATHS: &[&str] = &[
 /// The mounts below `/sys` that a new sysfs lacks.
 const KERNEL_PATHS: [&str; 3] = ["/sys/fs/cgroup", "/sys/fs/selinux", "/sys/kernel/security"];
 
+/// A failed step in building the node's root.
+#[derive(Debug, thiserror::Error)]
+enum RootError {
+    #[error("the layer cache: {source}")]
+    LayerCache { source: io::Error },
+    #[error("{}: {source}", .root.display())]
+    Pivot { root: PathBuf, source: io::Error },
+    #[error("mount /proc, /sys and /run: {source}")]
+    KernelFileSystems { source: io::Error },
+    #[error("mount {}: {source}", .host.display())]
+    ResolveSource { host: PathBuf, source: io::Error },
+    #[error("mount {} on {}: {source}", .host.display(), .node.display())]
+    Bind { host: PathBuf, node: PathBuf, source: io::Error },
+}
+
 /// Changes the root of this mount namespace. Files are written and mounted after that, so that a symbolic link in the
 /// node does not resolve in the host's root.
 pub(super) fn enter(launch: &NodeLaunch, node: &NamedNode) -> Result<(), Failure> {
@@ -66,24 +81,24 @@ pub(super) fn enter(launch: &NodeLaunch, node: &NamedNode) -> Result<(), Failure
     let mut mounts = system_mounts();
     mounts.extend(certificates::link_targets(&mounts));
     let cache =
-        layer_cache::open(cluster, &node.cluster_dir).map_err(|error| format!("the layer cache: {error}"))?;
+        layer_cache::open(cluster, &node.cluster_dir).map_err(|source| RootError::LayerCache { source })?;
     if let Some(cache) = &cache {
         mounts.push(Mount::new(cache, NODE_LAYER_CACHE));
     }
     mounts.extend(user_mounts(node)?);
 
-    pivot(node).map_err(|error| format!("{}: {error}", node.root().display()))?;
-    mount_kernel_file_systems().map_err(|error| format!("mount /proc, /sys and /run: {error}"))?;
+    pivot(node).map_err(|source| RootError::Pivot { root: node.root(), source })?;
+    mount_kernel_file_systems().map_err(|source| RootError::KernelFileSystems { source })?;
     populate(&files)?;
     configure_registries(&cluster.spec)?;
     if cache.is_some() {
         let _exists = symlink(NODE_LAYER_CACHE, Path::new(NODE_DATA_DIR).join(SharedLayers::DIR_NAME));
     }
 
-    for mount in &mounts {
-        bind(mount).map_err(|error| {
-            format!("mount {} on {}: {error}", mount.host.display(), mount.node.display())
-        })?;
+    for mount in mounts {
+        if let Err(source) = bind(&mount) {
+            return Err(RootError::Bind { host: mount.host, node: mount.node, source }.into());
+        }
     }
     unmount(HOST, UnmountFlags::DETACH)?;
     Ok(mount_change("/", MountPropagationFlags::SHARED | MountPropagationFlags::REC)?)
@@ -195,10 +210,11 @@ fn system_mounts() -> Vec<Mount> {
 }
 
 /// Returns the mounts with their sources resolved, parents first.
-fn user_mounts(node: &NamedNode) -> Result<Vec<Mount>, Failure> {
+fn user_mounts(node: &NamedNode) -> Result<Vec<Mount>, RootError> {
     let mut mounts = node.spec.mounts.clone();
     for Mount { host, node, .. } in &mut mounts {
-        *host = host.canonicalize().map_err(|error| format!("mount {}: {error}", host.display()))?;
+        *host =
+            host.canonicalize().map_err(|source| RootError::ResolveSource { host: host.clone(), source })?;
         if *node == *mounts::REGISTRY_LOGIN {
             *node = DOCKER_CONFIG.into();
         }

@@ -179,8 +179,21 @@ fn apply(spec: &mut ClusterSpec, scope: PatchScope, setting: &Setting) -> Result
             }
             Ok(())
         }
+        // A joining node does not read this document.
         ["ClusterConfiguration", ..] if is_of_joining_node => Ok(()),
-        _ if is_of_joining_node => Err("not supported for a single node".into()),
+        path => {
+            // All other settings concern the whole cluster, which only the first node's patches configure.
+            if is_of_joining_node {
+                return Err("not supported for a single node".into());
+            }
+            set_cluster_wide(spec, path, value)
+        }
+    }
+}
+
+/// Applies a setting that holds for all nodes. Its `path` starts with the kind of the patched document.
+fn set_cluster_wide(spec: &mut ClusterSpec, path: &[&str], value: &Value) -> Result<(), Failure> {
+    match path {
         ["ClusterConfiguration", rest @ ..] => set_cluster(spec, rest, value),
         ["InitConfiguration", "skipPhases"] => skip_phases(spec, value),
         ["KubeletConfiguration", field] => {

@@ -23,6 +23,29 @@ const READY_TIMEOUT: Duration = Duration::from_secs(300);
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
+/// A node could not be started or stopped.
+#[derive(Debug, thiserror::Error)]
+enum NodeError {
+    #[error("no such node")]
+    Unknown,
+    #[error("a node has not joined yet: stop and start the cluster")]
+    NoCredentials,
+    #[error("the node {name} is not ready after {:?}", READY_TIMEOUT)]
+    StartTimeout { name: String },
+    #[error("the node {name} has not stopped after {:?}", STOP_TIMEOUT)]
+    StopTimeout { name: String },
+    /// The node has stopped during its start, with the cause in its [`NodeState`].
+    #[error("the node {name} has failed: {cause}")]
+    Failed { name: String, cause: String },
+    #[error("its process has exited")]
+    Exited,
+    #[error("no pipe to the node")]
+    NoStdin,
+    #[error("no pipe from the node")]
+    NoStdout,
+}
+
+/// The nodes of the supervisor's cluster, each with its state.
 pub(super) struct Nodes {
     pub(super) lan: Arc<Lan>,
     cluster: NamedCluster,
@@ -99,15 +122,15 @@ impl Nodes {
     pub(super) async fn stop(&self, name: &str) -> Result<(), Failure> {
         let entry = self.find(name)?;
         let stopped = tokio::time::timeout(STOP_TIMEOUT, entry.stop()).await;
-        stopped.map_err(|_| format!("the node {name} has not stopped after {STOP_TIMEOUT:?}"))?
+        stopped.map_err(|_| NodeError::StopTimeout { name: name.to_owned() })?
     }
 
     fn select(&self, predicate: impl Fn(&SupervisedNode) -> bool) -> Vec<SupervisedNode> {
         self.nodes.lock().iter().filter(|entry| predicate(entry)).cloned().collect()
     }
 
-    fn find(&self, name: &str) -> Result<SupervisedNode, Failure> {
-        Ok(self.select(|entry| entry.node.name == name).pop().ok_or("no such node")?)
+    fn find(&self, name: &str) -> Result<SupervisedNode, NodeError> {
+        self.select(|entry| entry.node.name == name).pop().ok_or(NodeError::Unknown)
     }
 
     async fn start(
@@ -131,23 +154,24 @@ impl Nodes {
         let mut state = entry.state.subscribe();
         let settled = state.wait_for(|state| !matches!(state, NodeState::Starting));
         let settled = tokio::time::timeout(READY_TIMEOUT, settled).await;
-        match &*settled.map_err(|_| format!("the node {name} is not ready after {READY_TIMEOUT:?}"))?? {
-            NodeState::Stopped(cause) => Err(format!("the node {name} has failed: {cause}").into()),
+        match &*settled.map_err(|_| NodeError::StartTimeout { name: name.clone() })?? {
+            NodeState::Stopped(cause) => {
+                Err(NodeError::Failed { name: name.clone(), cause: cause.clone() }.into())
+            }
             _ => Ok(()),
         }
     }
 
+    /// Decides a starting node's part in joining. Without `given` credentials, it uses those that another has issued.
     fn bootstrap(
         &self,
         entry: &SupervisedNode,
         given: Option<JoinCredentials>,
-    ) -> Result<Bootstrap, Failure> {
+    ) -> Result<Bootstrap, NodeError> {
         let nodes = self.nodes.lock();
         if entry.must_join() {
             let credentials = given.or_else(|| nodes.iter().find_map(SupervisedNode::credentials));
-            return Ok(Bootstrap::Join(
-                credentials.ok_or("a node has not joined yet: stop and start the cluster")?,
-            ));
+            return credentials.map(Bootstrap::Join).ok_or(NodeError::NoCredentials);
         }
 
         // Control plane nodes come first in the list, and their credentials also serve the workers.
@@ -224,11 +248,11 @@ impl SupervisedNode {
 
     /// Records the process before it can do anything, and passes on its reports until it stops.
     fn follow(&self, init: &mut Child, launch: &NodeLaunch) -> Result<String, Failure> {
-        let process = Process::find(init.id()).ok_or("its process has exited")?;
+        let process = Process::find(init.id()).ok_or(NodeError::Exited)?;
         layout::write_process(&self.node.cluster_dir, &self.node.name, &process)?;
-        serde_json::to_writer(init.stdin.take().ok_or("no pipe to the node")?, launch)?;
+        serde_json::to_writer(init.stdin.take().ok_or(NodeError::NoStdin)?, launch)?;
 
-        for line in BufReader::new(init.stdout.take().ok_or("no pipe from the node")?).split(b'\n') {
+        for line in BufReader::new(init.stdout.take().ok_or(NodeError::NoStdout)?).split(b'\n') {
             match serde_json::from_slice(&line?) {
                 Ok(NodeState::Stopped(cause)) => return Ok(cause),
                 Ok(state) => _ = self.state.send_replace(state),

@@ -101,6 +101,23 @@ pub async fn change_encryption(
     updater.status().await
 }
 
+/// A reason why the keys cannot be read or changed.
+#[derive(Debug, thiserror::Error)]
+enum KeyUpdateError {
+    #[error(
+        "the cluster in {} does not manage encryption keys: it is no control plane node, has its own \
+         --encryption-provider-config, or keeps its store in memory",
+        .data_dir.display()
+    )]
+    Unmanaged { data_dir: PathBuf },
+    #[error("another `cluster encryption` is changing the keys")]
+    ConcurrentChange,
+    #[error(
+        "{nodes} did not load the keys: start or remove it, and run this command again. All Secrets stay readable"
+    )]
+    NotLoaded { nodes: String },
+}
+
 /// The work that each API server does before it confirms a published keyring.
 #[derive(Clone, Copy)]
 enum WaitFor {
@@ -138,12 +155,7 @@ impl EncryptionKeyUpdater {
         let data_dir = access.data_dir.clone();
         let pki = data_dir.join("pki");
         if Keyring::from_configuration(&pki).is_none() {
-            let reason = "it is no control plane node, has its own --encryption-provider-config, or keeps its store in memory";
-            return Err(format!(
-                "the cluster in {} does not manage encryption keys: {reason}",
-                data_dir.display()
-            )
-            .into());
+            return Err(KeyUpdateError::Unmanaged { data_dir }.into());
         }
 
         let admin = client::from_kubeconfig(&access.kubeconfig_path()).await?;
@@ -193,7 +205,7 @@ impl EncryptionKeyUpdater {
         let before = PublishedKeyring::get(&self.admin).await?;
         let deadline = Instant::now() + wait_for.timeout();
         if before.as_ref().is_some_and(|before| before.generation() > self.keyring.generation) {
-            return Err("another `cluster encryption` is changing the keys".into());
+            return Err(KeyUpdateError::ConcurrentChange.into());
         }
 
         self.keyring.generation += 1;
@@ -206,11 +218,7 @@ impl EncryptionKeyUpdater {
                 return Ok(());
             }
             if Instant::now() >= deadline {
-                let message = format!(
-                    "{nodes} did not load the keys: start or remove it, and run this command again. \
-                     All Secrets stay readable"
-                );
-                return Err(message.into());
+                return Err(KeyUpdateError::NotLoaded { nodes }.into());
             }
 
             activity.set_detail(nodes);

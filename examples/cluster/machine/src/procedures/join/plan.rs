@@ -151,14 +151,7 @@ pub(super) fn plan(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, Error> {
         Some(server) => rejoin(facts, server)?,
     };
     let promotion = become_control_plane(facts)?;
-    let start = match facts.role {
-        MachineRole::ControlPlane => JoinStep::StartControlPlane,
-        MachineRole::Learner => JoinStep::StartLearner,
-        _ if promotion.is_empty() => JoinStep::StartWorker,
-        // With a shared store, the machine gets no etcd member that would have to catch up.
-        _ if promotion.contains(&JoinStep::VerifyStore) => JoinStep::StartControlPlane,
-        _ => JoinStep::StartLearner,
-    };
+    let start = start_step(facts);
 
     // A control plane node signs its own certificates.
     if start != JoinStep::StartWorker {
@@ -167,6 +160,22 @@ pub(super) fn plan(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, Error> {
     steps.extend(promotion);
     steps.extend([JoinStep::Save, start]);
     Ok(steps)
+}
+
+/// Returns the last step. A control plane node resumes its role, and any other machine gets the one that it requests.
+fn start_step(facts: &JoinPlanInput) -> JoinStep {
+    match facts.role {
+        MachineRole::ControlPlane => JoinStep::StartControlPlane,
+        MachineRole::Learner => JoinStep::StartLearner,
+        _ => match facts.control_plane {
+            ControlPlaneJoinOutcome::NotRequested => JoinStep::StartWorker,
+            // With a shared store, the machine gets no etcd member that would have to catch up.
+            ControlPlaneJoinOutcome::SharedStore => JoinStep::StartControlPlane,
+            ControlPlaneJoinOutcome::Available(_) | ControlPlaneJoinOutcome::Failed(..) => {
+                JoinStep::StartLearner
+            }
+        },
+    }
 }
 
 fn first_join(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, Error> {

@@ -235,18 +235,22 @@ async fn observe_process(dir: &Path, recorded: DataDirState) -> (ProcessStatus, 
 
     let mut process = ProcessStatus { state: ProcessState::Running, build: recorded.version };
     let mut conditions = Vec::new();
-    match health {
-        _ if holder.is_none() => {
-            process.state = ProcessState::Stopped;
-            // If the last start was refused, that explains the stop, and so comes first.
-            if let Some(refusal) = recorded.refusal
-                && let Some(reason) = Reason::from_name(&refusal.reason)
-            {
-                conditions.push(reason.because(refusal.cause));
-            }
-            let cause = format!("no `cluster` runs with {}", dir.display());
-            conditions.push(Reason::ProcessStopped.because(cause));
+
+    // A machine's process holds the data directory's lock for as long as it runs.
+    if holder.is_none() {
+        process.state = ProcessState::Stopped;
+        // If the last start was refused, that explains the stop, and so comes first.
+        if let Some(refusal) = recorded.refusal
+            && let Some(reason) = Reason::from_name(&refusal.reason)
+        {
+            conditions.push(reason.because(refusal.cause));
         }
+        let cause = format!("no `cluster` runs with {}", dir.display());
+        conditions.push(Reason::ProcessStopped.because(cause));
+        return (process, conditions);
+    }
+
+    match health {
         Ok(Some(health)) => {
             process.build = health.build;
             conditions = health.conditions;

@@ -50,6 +50,26 @@ pub struct UserKubeconfig {
     pub output: Option<PathBuf>,
 }
 
+/// An invalid field of a [`UserKubeconfig`].
+#[derive(Debug, thiserror::Error)]
+enum InvalidParameter {
+    #[error("a user or group name is empty, or has a control character")]
+    SubjectName,
+    #[error(
+        "the group system:masters bypasses RBAC, so its access could never be withdrawn: \
+         bind the role cluster-admin instead"
+    )]
+    MastersGroup,
+    #[error("--validity must be at least 10m")]
+    Validity,
+    #[error("--namespace must be the name of a namespace")]
+    Namespace,
+    #[error("--server must start with https://")]
+    Server,
+    #[error("{} exists: remove it, or choose another --output", .file.display())]
+    OutputExists { file: PathBuf },
+}
+
 impl UserKubeconfig {
     /// Returns the defaults for `user`.
     pub fn new(user: impl Into<String>) -> Self {
@@ -97,27 +117,25 @@ impl UserKubeconfig {
     }
 
     /// Checks the parameters first, because a certificate cannot be revoked once it is issued.
-    fn validate(&self, file: &Path) -> Result<(), Failure> {
+    fn validate(&self, file: &Path) -> Result<(), InvalidParameter> {
         if !is_subject_name(&self.user) || !self.groups.iter().all(|group| is_subject_name(group)) {
-            return Err("a user or group name is empty, or has a control character".into());
+            return Err(InvalidParameter::SubjectName);
         }
         if self.groups.iter().any(|group| group == "system:masters") {
-            let message = "the group system:masters bypasses RBAC, so its access could never be withdrawn: \
-                           bind the role cluster-admin instead";
-            return Err(message.into());
+            return Err(InvalidParameter::MastersGroup);
         }
         if self.validity < MIN_VALIDITY {
-            return Err("--validity must be at least 10m".into());
+            return Err(InvalidParameter::Validity);
         }
         if self.namespace.as_ref().is_some_and(|namespace| !is_namespace_name(namespace)) {
-            return Err("--namespace must be the name of a namespace".into());
+            return Err(InvalidParameter::Namespace);
         }
         if self.server.as_ref().is_some_and(|server| !server.starts_with("https://")) {
-            return Err("--server must start with https://".into());
+            return Err(InvalidParameter::Server);
         }
         // Unlike `exists`, this also finds a dangling symbolic link.
         if file.symlink_metadata().is_ok() {
-            return Err(format!("{} exists: remove it, or choose another --output", file.display()).into());
+            return Err(InvalidParameter::OutputExists { file: file.to_owned() });
         }
         Ok(())
     }

@@ -78,11 +78,14 @@ fn internal_rules(target: &PreflightCheckContext, sources: &Sources) -> Vec<Rule
 /// Returns the networks that may reach etcd. An etcd member must reach its peers, so it admits all nodes if the
 /// caller has not named the control plane. A machine with an external store serves no etcd.
 fn etcd_sources<'a>(machine: &MachineConfig, sources: &'a Sources) -> &'a [IpNet] {
-    match ControlPlaneMembership::read_etcd_member(&machine.data_dir) {
-        Ok(Some(_)) if sources.control_plane.is_empty() => &sources.nodes,
-        _ if machine.has_external_store() => &[],
-        _ => &sources.control_plane,
+    let is_etcd_member = matches!(ControlPlaneMembership::read_etcd_member(&machine.data_dir), Ok(Some(_)));
+    if is_etcd_member && sources.control_plane.is_empty() {
+        return &sources.nodes;
     }
+    if machine.has_external_store() {
+        return &[];
+    }
+    &sources.control_plane
 }
 
 fn serves_ingresses(target: &PreflightCheckContext) -> bool {
