@@ -1,14 +1,14 @@
 //! Implements `cluster token`, which manages the bootstrap tokens for joining nodes.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
+use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
-use kube::Client;
-use kube::api::{DeleteParams, DynamicObject, ListParams};
+use kube::api::{DeleteParams, ListParams};
+use kube::{Api, Client};
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::client;
 use kube_cluster_programs::failure::Error;
@@ -122,8 +122,8 @@ impl ClusterAdminAccess {
         }
     }
 
-    async fn token_secrets(&self) -> Result<Vec<DynamicObject>, Failure> {
-        let tokens = objects::namespaced::<Secret>(&self.client().await?, "kube-system");
+    async fn token_secrets(&self) -> Result<Vec<Secret>, Failure> {
+        let tokens = Api::<Secret>::namespaced(self.client().await?, "kube-system");
         let params = ListParams::default().fields(&format!("type={SECRET_TYPE}"));
         Ok(tokens.list(&params).await?.items)
     }
@@ -158,14 +158,14 @@ struct SignedToken {
     token: BootstrapToken,
     expires: Option<Timestamp>,
     /// The data of the ConfigMap `kube-public/cluster-info`.
-    cluster_info: Value,
+    cluster_info: BTreeMap<String, String>,
     /// The key that decrypts the cluster's uploaded keys, for a control plane node.
     key: Option<CertificateKey>,
 }
 
 impl SignedToken {
     fn into_issued(self) -> Result<IssuedToken, Failure> {
-        let info = ClusterInfo::read(&serde_json::from_value(self.cluster_info)?)?;
+        let info = ClusterInfo::read(&self.cluster_info)?;
 
         let request = JoinRequest {
             address: Some(info.server.trim_start_matches("https://").to_owned()),
@@ -178,7 +178,8 @@ impl SignedToken {
     }
 }
 
-fn token_info(secret: &DynamicObject) -> Option<TokenInfo> {
+/// Describes the token in a Secret, unless the token or its expiration is malformed.
+fn token_info(secret: &Secret) -> Option<TokenInfo> {
     let token = format!("{}.{}", field(secret, "token-id"), field(secret, "token-secret"));
     let expiration = field(secret, "expiration");
     let expires = if expiration.is_empty() { None } else { Some(expiration.parse().ok()?) };
@@ -237,14 +238,15 @@ async fn create_signed_token(
     let expires = secret["stringData"]["expiration"].as_str().map(str::parse).transpose()?;
     objects::create(&tokens, secret).await?;
 
-    let maps = objects::namespaced::<ConfigMap>(client, "kube-public");
+    let maps = Api::<ConfigMap>::namespaced(client.clone(), "kube-public");
     let signature = format!("jws-kubeconfig-{}", token.id());
 
     for _ in 0..MAX_POLLS {
         if let Some(map) = maps.get_opt("cluster-info").await?
-            && map.data["data"][&signature].is_string()
+            && let Some(cluster_info) = map.data
+            && cluster_info.contains_key(&signature)
         {
-            return Ok(SignedToken { token, expires, cluster_info: map.data["data"].clone(), key: None });
+            return Ok(SignedToken { token, expires, cluster_info, key: None });
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -273,10 +275,11 @@ async fn create_control_plane_token(
 }
 
 /// Returns a value of a token's Secret, which is empty if it is missing or malformed.
-fn field(secret: &DynamicObject, key: &str) -> String {
-    let encoded = secret.data["data"][key].as_str().unwrap_or_default();
-    let bytes = STANDARD.decode(encoded).unwrap_or_default();
-    String::from_utf8(bytes).unwrap_or_default()
+fn field(secret: &Secret, key: &str) -> String {
+    match secret.data.as_ref().and_then(|data| data.get(key)) {
+        Some(ByteString(bytes)) => String::from_utf8(bytes.clone()).unwrap_or_default(),
+        None => String::new(),
+    }
 }
 
 #[cfg(test)]

@@ -45,6 +45,17 @@ pub(super) struct ControlPlaneJoinData {
     pub(super) epochs: Vec<RecoveryEpoch>,
 }
 
+/// A step lacks something that the request or the discovery should have provided.
+#[derive(Debug, thiserror::Error)]
+enum MissingInput {
+    #[error("a certificate needs a token")]
+    TokenForCertificate,
+    #[error("a certificate key needs a token")]
+    TokenForCertificateKey,
+    #[error("the cluster's keys were not downloaded")]
+    SharedKeys,
+}
+
 pub(super) struct JoinExecutor<'a> {
     pub(super) machine: &'a MachineConfig,
     pub(super) request: &'a JoinRequest,
@@ -61,7 +72,7 @@ impl JoinExecutor<'_> {
             }
             JoinStep::RemoveLeftovers => remove_leftovers(dir),
             JoinStep::RequestCertificate => {
-                let token = self.request.token.as_ref().ok_or("a certificate needs a token")?;
+                let token = self.request.token.as_ref().ok_or(MissingInput::TokenForCertificate)?;
                 let requested = discover::request_certificate(&self.enrollment.joined, dir, token).await;
                 requested.map_err(|cause| ErrorKind::of(&*cause).because(ExchangeError(cause)))
             }
@@ -83,14 +94,14 @@ impl JoinExecutor<'_> {
         }
     }
 
-    fn control_plane(&self) -> Result<&ControlPlaneJoinData, Failure> {
-        Ok(self.enrollment.control_plane.as_ref().ok_or("the cluster's keys were not downloaded")?)
+    fn control_plane(&self) -> Result<&ControlPlaneJoinData, MissingInput> {
+        self.enrollment.control_plane.as_ref().ok_or(MissingInput::SharedKeys)
     }
 
     /// This is a step and not an observation, because a custom store may write to the data directory as it opens.
     async fn verify_store(&self) -> Result<(), Failure> {
         let joined = &self.enrollment.joined;
-        let token = self.request.token.as_ref().ok_or("a certificate key needs a token")?;
+        let token = self.request.token.as_ref().ok_or(MissingInput::TokenForCertificateKey)?;
         let client = discover::bootstrap_client(&joined.server, &joined.ca, token).await?;
 
         let pending =

@@ -5,7 +5,7 @@ mod values;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::DataDir;
@@ -148,6 +148,15 @@ pub fn earlier_node_name(data_dir: &Path, configured: &str) -> Option<String> {
     (as_number == stored).then_some(stored)
 }
 
+/// A reason why a machine that has not joined a cluster could not start through `cluster join`.
+#[derive(Debug, thiserror::Error)]
+enum CannotJoin {
+    #[error("{} belongs to this machine's own cluster", .dir.display())]
+    OwnCluster { dir: PathBuf },
+    #[error("this machine has not joined a cluster: give the address, token and ca-hash")]
+    NoAddress,
+}
+
 /// The role in which the machine would start.
 #[derive(Clone, Copy, PartialEq)]
 enum NodeStartMode {
@@ -170,12 +179,10 @@ impl NodeStartMode {
                 return Ok(Self::FirstControlPlane);
             }
             if has_ca {
-                return Err(format!("{} belongs to this machine's own cluster", dir.display()).into());
+                return Err(CannotJoin::OwnCluster { dir: dir.to_owned() }.into());
             }
             if request.address.is_none() {
-                return Err(
-                    "this machine has not joined a cluster: give the address, token and ca-hash".into()
-                );
+                return Err(CannotJoin::NoAddress.into());
             }
         }
 

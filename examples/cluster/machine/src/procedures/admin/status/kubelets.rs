@@ -89,8 +89,12 @@ pub(super) fn is_ready(node: &DynamicObject) -> bool {
 }
 
 pub(super) fn is_simulated(node: &DynamicObject) -> bool {
-    let runtime = node.data["status"]["nodeInfo"]["containerRuntimeVersion"].as_str();
-    runtime.is_some_and(|runtime| runtime.starts_with("fake://"))
+    runtime_version(node).is_some_and(|runtime| runtime.starts_with("fake://"))
+}
+
+/// Returns the node's runtime as `NAME://VERSION`, if its kubelet has reported one.
+fn runtime_version(node: &DynamicObject) -> Option<&str> {
+    node.data["status"]["nodeInfo"]["containerRuntimeVersion"].as_str()
 }
 
 async fn probe(client: &Client, node: &DynamicObject, slots: &Semaphore) -> KubeletProbe {
@@ -118,7 +122,7 @@ fn health_page(node: &DynamicObject) -> Option<&'static str> {
         return Some("healthz/machine");
     }
 
-    match status["nodeInfo"]["containerRuntimeVersion"].as_str() {
+    match runtime_version(node) {
         Some(runtime) if !runtime.starts_with("fake:") => Some("healthz"),
         _ => None,
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Pod};
-use kube::api::{DynamicObject, ListParams, Patch, PatchParams, PostParams};
+use kube::api::{DynamicObject, ListParams, ObjectMeta, Patch, PatchParams, PostParams};
 use kube::{Api, Client, ResourceExt};
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::failure::Error;
@@ -22,6 +22,18 @@ use crate::procedures::report::{Report, Reporter};
 const SAVED_LABEL: &str = "cluster.local/volume-move";
 /// The timeout for one step, or for reading one set of facts.
 const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A failed request of a move.
+#[derive(Debug, thiserror::Error)]
+enum MoveError {
+    #[error("the API server or the node's kubelet does not answer")]
+    Timeout,
+    #[error("it exists already")]
+    ReplacementExists,
+    /// The API server has rejected the dry run of a step, with this message.
+    #[error("cannot {step}: {message}")]
+    Rejected { step: String, message: String },
+}
 
 impl ClusterAdminAccess {
     /// Returns all PersistentVolumes by name, with those that an interrupted move has deleted.
@@ -160,7 +172,9 @@ pub(super) async fn check_admission(client: &Client, step: &MoveStep) -> Result<
         Ok(_) => Ok(()),
         // The conflict with the original is found only after admission has passed.
         Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(()),
-        Err(kube::Error::Api(status)) => Err(format!("cannot {step}: {}", status.message).into()),
+        Err(kube::Error::Api(status)) => {
+            Err(MoveError::Rejected { step: step.to_string(), message: status.message }.into())
+        }
         Err(error) => Err(error.into()),
     }
 }
@@ -172,18 +186,23 @@ pub(super) async fn apply(client: &Client, step: &MoveStep) -> Result<(), Failur
 
     match &step.action {
         MoveAction::Save(volume) => {
-            let config_map = json!({
-                "apiVersion": "v1",
-                "kind": "ConfigMap",
-                "metadata": {"name": saved_name, "labels": {SAVED_LABEL: "true"}},
-                "data": {"volume": volume.to_string()},
-            });
+            let labels = BTreeMap::from([(SAVED_LABEL.to_owned(), "true".to_owned())]);
+            let config_map = ConfigMap {
+                metadata: ObjectMeta {
+                    name: Some(saved_name),
+                    labels: Some(labels),
+                    ..ObjectMeta::default()
+                },
+                data: Some(BTreeMap::from([("volume".to_owned(), volume.to_string())])),
+                ..ConfigMap::default()
+            };
+            let config_map = serde_json::to_value(config_map)?;
             objects::put(&config_maps(client), config_map).await
         }
         MoveAction::Delete { uid } => delete_volume(&volumes, name, uid).await,
         MoveAction::Create(volume) => {
             let is_created = objects::create(&volumes, volume.clone()).await?;
-            if is_created { Ok(()) } else { Err("it exists already".into()) }
+            if is_created { Ok(()) } else { Err(MoveError::ReplacementExists.into()) }
         }
         MoveAction::DeleteSaved => objects::delete_if(&config_maps(client), &saved_name, |_| true).await,
         MoveAction::AnnotateFile(path) => {
@@ -217,7 +236,5 @@ async fn by_name(api: Api<DynamicObject>) -> Result<BTreeMap<String, Value>, Fai
 }
 
 pub(super) async fn with_timeout<T>(call: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    tokio::time::timeout(TIMEOUT, call)
-        .await
-        .map_err(|_| "the API server or the node's kubelet does not answer")?
+    tokio::time::timeout(TIMEOUT, call).await.map_err(|_| MoveError::Timeout)?
 }
