@@ -101,8 +101,11 @@ fn users(clusters_dir: &Path) -> Result<BTreeMap<String, BTreeSet<String>>, Fail
     let mut users = BTreeMap::<_, BTreeSet<_>>::new();
     for cluster in entries(clusters_dir)?.into_iter().chain(moved) {
         // Another user's clusters have a cache of their own.
-        if !fs::metadata(&cluster).is_ok_and(|dir| dir.uid() == geteuid().as_raw()) {
-            continue;
+        match fs::metadata(&cluster) {
+            Ok(dir) if dir.uid() == geteuid().as_raw() => {}
+            Ok(_) => continue,
+            Err(error) if is_missing(&error) => continue,
+            Err(error) => return Err(format!("{}: {error}", cluster.display()).into()),
         }
 
         for node in entries(&cluster.join(NODES))? {
@@ -123,9 +126,30 @@ fn entries(dir: &Path) -> Result<Vec<PathBuf>, Failure> {
     let listed: io::Result<Vec<PathBuf>> =
         fs::read_dir(dir).and_then(|entries| entries.map(|entry| entry.map(|entry| entry.path())).collect());
     match listed {
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
-            Ok(Vec::new())
-        }
+        Err(error) if is_missing(&error) => Ok(Vec::new()),
         entries => entries.map_err(|error| format!("{}: {error}", dir.display()).into()),
+    }
+}
+
+fn is_missing(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn layer_prune_fails_if_a_moved_cluster_cannot_be_examined() {
+        let dir = tempfile::tempdir().unwrap();
+        let clusters = dir.path().join("clusters");
+        let moved = dir.path().join("moved");
+        fs::create_dir_all(path(&clusters)).unwrap();
+        symlink(&moved, path(&clusters).join("cluster-a")).unwrap();
+        assert!(users(&clusters).unwrap().is_empty(), "a deleted cluster uses no layers");
+
+        symlink(&moved, &moved).unwrap();
+
+        assert!(users(&clusters).unwrap_err().to_string().contains("moved"));
     }
 }

@@ -18,10 +18,10 @@ const TAIL_BYTES: u64 = 4096;
 
 /// Logs every later crash of a control plane container, with the last line of its log.
 pub(super) async fn report(runtime: &dyn Runtime) -> Infallible {
-    let mut reported = failed_containers(runtime).await;
+    let mut reported = failed_containers(runtime).await.unwrap_or_default();
     loop {
         tokio::time::sleep_until(next_poll(POLL_INTERVAL)).await;
-        let current = failed_containers(runtime).await;
+        let Some(current) = failed_containers(runtime).await else { continue };
 
         for container in &current {
             if reported.iter().any(|old| old.id == container.id) {
@@ -39,18 +39,19 @@ pub(super) async fn report(runtime: &dyn Runtime) -> Infallible {
     }
 }
 
-async fn failed_containers(runtime: &dyn Runtime) -> Vec<ContainerStatus> {
+/// Returns `None` if the runtime cannot list its containers.
+async fn failed_containers(runtime: &dyn Runtime) -> Option<Vec<ContainerStatus>> {
     let exited = ContainerFilter { state: Some(ContainerState::Exited), ..Default::default() };
     let mut all = match runtime.containers(&exited).await {
         Ok(all) => all,
         Err(error) => {
             tracing::debug!(%error, "failed to list the exited containers, retrying");
-            return Vec::new();
+            return None;
         }
     };
 
     all.retain(|container| container.exit_code != 0 && Role::from_name(&container.name).is_some());
-    all
+    Some(all)
 }
 
 async fn last_line(log: &Path) -> io::Result<String> {
