@@ -26,8 +26,10 @@ impl CgroupDriver {
                 let mut name = String::new();
                 let mut slices = String::new();
                 for part in parts {
-                    // In a slice name, a hyphen separates hierarchy levels.
-                    name.push_str(if name.is_empty() { "" } else { "-" });
+                    // In a slice name, a hyphen separates hierarchy levels, so those within a level are replaced.
+                    if !name.is_empty() {
+                        name.push('-');
+                    }
                     name.push_str(&part.replace('-', "_"));
                     slices.push_str(&format!("/{name}.slice"));
                 }

@@ -22,15 +22,15 @@ pub(super) struct PodResourceAllocations(BTreeMap<PodUid, PodAllocation>);
 #[derive(Debug)]
 struct PodAllocation {
     resources: PodResourceAllocation,
-    pending: Option<RefusedResize>,
+    pending: Option<QueuedResize>,
 }
 
 /// A resize that admission has not accepted yet.
 #[derive(Debug)]
-struct RefusedResize {
+struct QueuedResize {
     /// `None` if the resize is only held back, and admission has not evaluated it yet.
     refusal: Option<PendingResize>,
-    /// When the resize was first refused.
+    /// When the resize was first refused or held back.
     since: Timestamp,
 }
 
@@ -94,30 +94,28 @@ impl PodResourceAllocations {
         if let Some(allocation) = self.0.get_mut(uid_of(pod))
             && allocation.pending.is_none()
         {
-            allocation.pending = Some(RefusedResize { refusal: reported, since: now });
+            allocation.pending = Some(QueuedResize { refusal: reported, since: now });
         }
     }
 
-    /// Records the admission decision for a resize, and returns whether the decision changed.
-    pub(super) fn record_decision(
-        &mut self,
-        pod: &Pod,
-        refusal: Option<PendingResize>,
-        now: Timestamp,
-    ) -> bool {
+    /// Makes the pod's desired resources its allocated resources. Returns whether the decision changed, which it
+    /// has for any tracked pod.
+    pub(super) fn accept_resize(&mut self, pod: &Pod) -> bool {
         let Some(allocation) = self.0.get_mut(uid_of(pod)) else { return false };
-        let Some(refusal) = refusal else {
-            // The resize is accepted, so the desired resources become the allocated resources.
-            let desired = Pod { status: None, ..pod.clone() };
-            *allocation = PodAllocation { resources: initial_allocation(&desired), pending: None };
-            return true;
-        };
+        let desired = Pod { status: None, ..pod.clone() };
+        *allocation = PodAllocation { resources: initial_allocation(&desired), pending: None };
+        true
+    }
+
+    /// Records that admission has refused a resize, and returns whether the decision changed.
+    pub(super) fn refuse_resize(&mut self, pod: &Pod, refusal: PendingResize, now: Timestamp) -> bool {
+        let Some(allocation) = self.0.get_mut(uid_of(pod)) else { return false };
 
         // A resize that is refused again keeps its place in the retry order.
         let previous = allocation.pending.as_ref();
         let since = previous.map_or(now, |previous| previous.since);
         let has_changed = previous.is_none_or(|previous| previous.refusal.as_ref() != Some(&refusal));
-        allocation.pending = Some(RefusedResize { refusal: Some(refusal), since });
+        allocation.pending = Some(QueuedResize { refusal: Some(refusal), since });
         has_changed
     }
 
@@ -126,7 +124,7 @@ impl PodResourceAllocations {
         pods.sort_by_cached_key(|pod| self.retry_rank(pod));
     }
 
-    fn pending(&self, uid: &str) -> Option<&RefusedResize> {
+    fn pending(&self, uid: &str) -> Option<&QueuedResize> {
         self.0.get(uid)?.pending.as_ref()
     }
 

@@ -81,6 +81,13 @@ impl ForkRequest<'_> {
     }
 }
 
+/// A [`ForkRequest`] as the server receives it, with its own copies of the descriptors.
+struct ReceivedRequest<'a> {
+    config: &'a Path,
+    stdout: OwnedFd,
+    stderr: OwnedFd,
+}
+
 /// A forked shim that has not been reaped yet.
 struct ForkedShim {
     pid: Pid,
@@ -103,8 +110,7 @@ pub(super) fn run(release_memory: fn()) -> io::Result<()> {
         }
 
         let mut buffer = [0; MAX_PATH_BYTES];
-        let (config, streams) = receive(&mut buffer)?;
-        let [stdout, stderr] = streams.as_slice() else { return Ok(()) };
+        let Some(ReceivedRequest { config, stdout, stderr }) = receive(&mut buffer)? else { return Ok(()) };
         let request = ForkRequest { config, stdout: stdout.as_fd(), stderr: stderr.as_fd() };
 
         match sys::fork(|| std::process::exit(request.run_shim(release_memory))) {
@@ -134,19 +140,21 @@ fn wait_for_event(shims: &[ForkedShim]) -> io::Result<bool> {
     Ok(fds.first().is_some_and(|socket| !socket.revents().is_empty()))
 }
 
-/// Receives a request's path and descriptors. At the end of the stream there are none.
-fn receive(buffer: &mut [u8]) -> io::Result<(&Path, Vec<OwnedFd>)> {
+/// Receives a request. Returns `None` at the end of the stream, which is a read without the two descriptors.
+fn receive(buffer: &mut [u8]) -> io::Result<Option<ReceivedRequest<'_>>> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
     let mut control = RecvAncillaryBuffer::new(&mut space);
     let received = retry_on_intr(|| {
         recvmsg(stdin(), &mut [IoSliceMut::new(buffer)], &mut control, RecvFlags::CMSG_CLOEXEC)
     })?;
     let streams = control.drain().find_map(|message| match message {
-        RecvAncillaryMessage::ScmRights(descriptors) => Some(descriptors.collect()),
+        RecvAncillaryMessage::ScmRights(descriptors) => Some(descriptors.collect::<Vec<_>>()),
         _ => None,
     });
+    let Ok([stdout, stderr]) = <[OwnedFd; 2]>::try_from(streams.unwrap_or_default()) else { return Ok(None) };
+
     let path = OsStr::from_bytes(buffer.get(..received.bytes).unwrap_or_default());
-    Ok((Path::new(path), streams.unwrap_or_default()))
+    Ok(Some(ReceivedRequest { config: Path::new(path), stdout, stderr }))
 }
 
 /// Overwrites the inherited command line with that of an executed shim, as `setproctitle` does. The server's

@@ -51,6 +51,26 @@ struct ForkServerHandle {
     kill: CancellationToken,
 }
 
+/// The standard streams of a process to spawn.
+struct ProcessStdio {
+    stdin: Stdio,
+    stdout: Stdio,
+    stderr: Stdio,
+}
+
+/// The reason why a launched shim did not become ready.
+#[derive(Debug, thiserror::Error)]
+enum StartupError {
+    /// The shim printed this reason for its failure.
+    #[error("{reason}")]
+    Reported { reason: String },
+    /// The shim's stdout ended without a status.
+    #[error("exited early")]
+    ExitedEarly,
+    #[error("{}", timeout_message())]
+    TimedOut,
+}
+
 impl ShimLauncher {
     pub(crate) fn new(program: &Path, args: &[String]) -> Self {
         Self { program: program.to_owned(), args: args.to_vec(), fork_server: Mutex::default() }
@@ -64,11 +84,15 @@ impl ShimLauncher {
     }
 
     fn execute(&self, request: ForkRequest<'_>) -> io::Result<CancellationToken> {
-        let stdout = request.stdout.try_clone_to_owned()?;
-        let stderr = request.stderr.try_clone_to_owned()?;
-        self.spawn(PROGRAM_NAME, request.config.as_os_str(), [Stdio::null(), stdout.into(), stderr.into()])
+        let stdio = ProcessStdio {
+            stdin: Stdio::null(),
+            stdout: request.stdout.try_clone_to_owned()?.into(),
+            stderr: request.stderr.try_clone_to_owned()?.into(),
+        };
+        self.spawn(PROGRAM_NAME, request.config.as_os_str(), stdio)
     }
 
+    /// Sends the request to the fork server, which is started if needed. Cancelling the token kills that server.
     fn fork(&self, request: ForkRequest<'_>) -> io::Result<CancellationToken> {
         let mut current = self.fork_server.lock();
         if let Some(server) = current.as_ref() {
@@ -84,16 +108,16 @@ impl ShimLauncher {
         request.send(socket.as_fd())?;
         // Each shim writes the path of its config file over this argument.
         let padding = " ".repeat(request.config.as_os_str().len());
-        let stdio = [server_end.into(), Stdio::null(), Stdio::null()];
+        let stdio = ProcessStdio { stdin: server_end.into(), stdout: Stdio::null(), stderr: Stdio::null() };
         let kill = self.spawn(FORK_SERVER_NAME, padding.as_ref(), stdio)?;
         *current = Some(ForkServerHandle { socket, kill: kill.clone() });
         Ok(kill)
     }
 
     /// Executes the program as `name`, and reaps it in the background. Cancelling the token kills it.
-    fn spawn(&self, name: &str, last_arg: &OsStr, stdio: [Stdio; 3]) -> io::Result<CancellationToken> {
+    fn spawn(&self, name: &str, last_arg: &OsStr, stdio: ProcessStdio) -> io::Result<CancellationToken> {
         let sealed = ReadOnlyBinary::new(&self.program)?;
-        let [stdin, stdout, stderr] = stdio;
+        let ProcessStdio { stdin, stdout, stderr } = stdio;
         let mut command = Command::new(sealed.path());
         command.arg0(name).args(&self.args).arg(last_arg).env_clear();
         close_inherited_files(command.as_std_mut());
@@ -121,15 +145,15 @@ async fn start_with(
     let context = format!("start the supervisor in {}", config.dir.display());
     let (stdout, kill) = write_files_and_launch(config, launch).map_err(Error::io(context))?;
 
-    let reason = match timeout(REQUEST_TIMEOUT, read_startup_failure(stdout)).await {
-        Ok(None) => return Ok(ShimClient::new(&config.dir)),
-        Ok(Some(reason)) => reason,
+    let error = match timeout(REQUEST_TIMEOUT, wait_until_ready(stdout)).await {
+        Ok(Ok(())) => return Ok(ShimClient::new(&config.dir)),
+        Ok(Err(error)) => error,
         Err(_elapsed) => {
             kill.cancel();
-            timeout_message()
+            StartupError::TimedOut
         }
     };
-    Err(Error::Failed(format!("pod supervisor: {reason}")))
+    Err(Error::Failed(format!("pod supervisor: {error}")))
 }
 
 /// Returns the launched shim's stdout, and the token that `launch` returned.
@@ -148,16 +172,16 @@ fn write_files_and_launch(
     Ok((stdout, kill))
 }
 
-/// Returns why the shim failed to start, or `None` once it is ready.
-async fn read_startup_failure(stdout: pipe::Receiver) -> Option<String> {
+/// Reads a shim's stdout up to its startup status.
+async fn wait_until_ready(stdout: pipe::Receiver) -> Result<(), StartupError> {
     let mut lines = BufReader::new(stdout).lines();
     while let Ok(Some(line)) = lines.next_line().await {
         if line == READY_LINE {
-            return None;
+            return Ok(());
         }
         if let Some(reason) = line.strip_prefix(FAILED_PREFIX) {
-            return Some(reason.to_owned());
+            return Err(StartupError::Reported { reason: reason.to_owned() });
         }
     }
-    Some("exited early".to_owned())
+    Err(StartupError::ExitedEarly)
 }

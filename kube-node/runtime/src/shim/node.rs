@@ -8,8 +8,8 @@ use std::path::Path;
 use kube_node_host::user_namespace;
 use rustix::fs::{Mode, OFlags, open};
 use rustix::mount::{
-    FsOpenFlags, MountAttrFlags, MountPropagationFlags, fsconfig_create, fsconfig_set_flag,
-    fsconfig_set_string, fsopen, mount_change,
+    FsOpenFlags, MountPropagationFlags, fsconfig_create, fsconfig_set_flag, fsconfig_set_string, fsopen,
+    mount_change,
 };
 
 use super::sys::{MountAttrChange, MountRecursion, Namespaces, change_mount, unshare};
@@ -50,8 +50,7 @@ pub fn unshare_mounts_and_cgroups() -> io::Result<()> {
 /// Makes a mount and those below it read-only.
 pub fn make_read_only(mount_point: &Path) -> io::Result<()> {
     let mount = open(mount_point, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
-    let change = MountAttrChange { attributes: MountAttrFlags::MOUNT_ATTR_RDONLY.bits(), propagation: 0 };
-    change_mount(mount.as_fd(), MountRecursion::Recursive, change)
+    change_mount(mount.as_fd(), MountRecursion::Recursive, MountAttrChange::READ_ONLY)
 }
 
 /// Creates a veth pair in a temporary network namespace.

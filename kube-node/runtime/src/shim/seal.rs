@@ -11,7 +11,7 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::CWD;
-use rustix::mount::{MountAttrFlags, OpenTreeFlags, open_tree};
+use rustix::mount::{OpenTreeFlags, open_tree};
 
 use super::sys::{MountAttrChange, MountRecursion, change_mount};
 
@@ -23,12 +23,7 @@ impl ReadOnlyBinary {
     pub(super) fn new(program: &Path) -> io::Result<Self> {
         let mount =
             open_tree(CWD, program, OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC)?;
-        let read_only = MountAttrFlags::MOUNT_ATTR_RDONLY.bits();
-        change_mount(
-            mount.as_fd(),
-            MountRecursion::Single,
-            MountAttrChange { attributes: read_only, propagation: 0 },
-        )?;
+        change_mount(mount.as_fd(), MountRecursion::Single, MountAttrChange::READ_ONLY)?;
         Ok(Self(mount))
     }
 

@@ -196,20 +196,25 @@ impl ShimServer {
 
     fn on_stream_frame(&mut self, task: u64, conn: u64, frame: Frame) {
         let Some(task) = self.tasks.get_mut(&task) else { return };
-
-        // A client that has only asked for output sends nothing, unless it has a terminal to resize.
-        let accepts_input = task.conns.iter().any(|(id, streams)| *id == conn && (streams.stdin || task.tty));
-        if !accepts_input {
+        if !task.accepts_input_from(conn) {
             return;
         }
 
         match frame {
             Frame::Stdin(data) => task.push_stdin(&data),
-            Frame::StdinEof if !task.is_init || task.stdin_once => task.close_stdin(),
-            // The container's stdin stays open after the client's EOF, so detach the client as containerd
-            // does. The client would otherwise wait forever.
-            Frame::StdinEof if !task.tty => {
-                task.conns.retain(|(id, _)| *id != conn);
+            Frame::StdinEof => {
+                // A TTY has no EOF, only a hangup.
+                if task.tty {
+                    return;
+                }
+                if !task.keeps_stdin_open() {
+                    task.close_stdin();
+                    return;
+                }
+
+                // The container never sees the EOF, so detach the client as containerd does. The client would
+                // otherwise wait forever.
+                task.detach(conn);
                 if let Some(conn) = self.conns.get_mut(&conn) {
                     conn.send(&Frame::Exit(Exit { code: 0, signal: None, oom: false, at: Timestamp::now() }));
                     conn.close_after_flush();
@@ -224,7 +229,10 @@ impl ShimServer {
                     let _ = tcsetwinsize(terminal, size);
                 }
             }
-            _ => {}
+            // Only a shim sends these.
+            Frame::Stdout(_) | Frame::Stderr(_) | Frame::Exit(_) | Frame::Event(_) => {}
+            // Port-forward data does not pass through this shim.
+            Frame::Data(_) | Frame::DataEof => {}
         }
     }
 
@@ -233,13 +241,12 @@ impl ShimServer {
         let Some(task) = self.tasks.get_mut(&id) else { return };
         let Some(data) = task.read(stream) else { return };
 
-        for (conn, streams) in &task.conns {
-            let kind = match stream {
-                LogStream::Stdout if streams.stdout => FrameKind::Stdout,
-                LogStream::Stderr if streams.stderr => FrameKind::Stderr,
-                _ => continue,
+        for client in &task.clients {
+            let (kind, is_wanted) = match stream {
+                LogStream::Stdout => (FrameKind::Stdout, client.streams.stdout),
+                LogStream::Stderr => (FrameKind::Stderr, client.streams.stderr),
             };
-            if let Some(conn) = self.conns.get_mut(conn) {
+            if is_wanted && let Some(conn) = self.conns.get_mut(&client.conn) {
                 conn.send_bytes(&encode(kind, &data));
             }
         }

@@ -11,6 +11,8 @@ use std::mem::DropGuard;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::ptr;
 
+use kube_node_host::oci::Propagation;
+use rustix::mount::MountAttrFlags;
 use rustix::process::Pid;
 
 use super::seccomp::{self, SeccompFilter};
@@ -28,12 +30,17 @@ pub(super) enum MountRecursion {
 }
 
 /// The changes that [`change_mount`] applies to a mount.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct MountAttrChange {
-    /// The `MOUNT_ATTR_…` flags to set. No flags are ever cleared.
-    pub(super) attributes: u32,
-    /// The new propagation type (`MS_PRIVATE`, `MS_SLAVE` or `MS_SHARED`), or 0 to keep the current one.
-    pub(super) propagation: u64,
+    /// The flags to set. No flags are ever cleared.
+    pub(super) attributes: MountAttrFlags,
+    /// The new propagation type, or `None` to keep the current one.
+    pub(super) propagation: Option<Propagation>,
+}
+
+impl MountAttrChange {
+    pub(super) const READ_ONLY: Self =
+        Self { attributes: MountAttrFlags::MOUNT_ATTR_RDONLY, propagation: None };
 }
 
 /// Forks and returns the child's PID. The child runs `child` and exits when it returns or panics.
@@ -142,10 +149,16 @@ pub(super) fn change_mount(
     depth: MountRecursion,
     change: MountAttrChange,
 ) -> io::Result<()> {
+    let propagation = match change.propagation {
+        Some(Propagation::Private) => libc::MS_PRIVATE,
+        Some(Propagation::Slave) => libc::MS_SLAVE,
+        Some(Propagation::Shared) => libc::MS_SHARED,
+        None => 0,
+    };
     let attributes = libc::mount_attr {
-        attr_set: change.attributes.into(),
+        attr_set: change.attributes.bits().into(),
         attr_clr: 0,
-        propagation: change.propagation,
+        propagation,
         userns_fd: 0,
     };
     set_mount_attributes(mount, depth, attributes)

@@ -13,6 +13,9 @@ use super::conn::BACKPRESSURE_BYTES;
 use super::log::{CriLogWriter, LogStream};
 use super::protocol::{Exit, StartContainer, StartExec, Streams};
 
+/// The most output that one read takes from a process.
+const READ_BUFFER_BYTES: usize = 64 << 10;
+
 /// A newly started process, with the shim's ends of its stdio streams.
 #[derive(Debug)]
 pub(super) struct LaunchedProcess {
@@ -23,24 +26,44 @@ pub(super) struct LaunchedProcess {
     pub(super) stderr: Option<OwnedFd>,
 }
 
+/// The role of a process in its container.
+#[derive(Debug)]
+pub(super) enum ProcessRole {
+    /// The container's init process, which outlives its clients.
+    Init {
+        cgroup: String,
+        /// Whether stdin is closed when the first attached client is done with it.
+        stdin_once: bool,
+    },
+    /// An exec process, which belongs to the client that started it.
+    Exec,
+}
+
+/// A connection that is attached to a process's streams.
+#[derive(Debug)]
+pub(super) struct AttachedClient {
+    pub(super) conn: u64,
+    pub(super) streams: Streams,
+}
+
+/// A process whose exit has not been reported yet. Each stream is `None` if it is unconnected or closed.
 #[derive(Debug)]
 pub(super) struct ShimProcess {
     pub(super) container: String,
-    /// Whether this is the container's init process.
-    pub(super) is_init: bool,
+    pub(super) role: ProcessRole,
     pub(super) pid: Pid,
     pub(super) pidfd: OwnedFd,
     pub(super) tty: bool,
-    pub(super) stdin_once: bool,
-    pub(super) cgroup: String,
     pub(super) stdin: Option<File>,
     pub(super) stdout: Option<File>,
     pub(super) stderr: Option<File>,
     pub(super) log: Option<CriLogWriter>,
-    /// The connections attached to the process's streams.
-    pub(super) conns: Vec<(u64, Streams)>,
+    pub(super) clients: Vec<AttachedClient>,
+    /// The exit status, once the process has been reaped. Its output may still have to be drained.
     pub(super) exit: Option<Exit>,
+    /// The input that the process has not accepted yet.
     stdin_buffer: Vec<u8>,
+    /// Whether stdin is closed as soon as `stdin_buffer` is empty.
     stdin_ended: bool,
 }
 
@@ -51,11 +74,9 @@ impl ShimProcess {
         launched: LaunchedProcess,
         log: Option<CriLogWriter>,
     ) -> io::Result<Self> {
-        let mut process = Self::new(&request.id, request.tty, launched)?;
-        process.is_init = true;
+        let role = ProcessRole::Init { cgroup: request.cgroup.clone(), stdin_once: request.stdin_once };
+        let mut process = Self::new(&request.id, role, request.tty, launched)?;
         process.log = log;
-        process.stdin_once = request.stdin_once;
-        process.cgroup.clone_from(&request.cgroup);
         if !request.stdin && !request.tty {
             process.stdin = None;
         }
@@ -64,31 +85,52 @@ impl ShimProcess {
 
     /// Takes over an exec process.
     pub(super) fn exec(request: &StartExec, launched: LaunchedProcess) -> io::Result<Self> {
-        Self::new(&request.id, request.tty, launched)
+        Self::new(&request.id, ProcessRole::Exec, request.tty, launched)
     }
 
-    fn new(container: &str, tty: bool, launched: LaunchedProcess) -> io::Result<Self> {
+    fn new(container: &str, role: ProcessRole, tty: bool, launched: LaunchedProcess) -> io::Result<Self> {
         Ok(Self {
             container: container.to_owned(),
-            is_init: false,
+            role,
             pid: launched.pid,
             pidfd: pidfd_open(launched.pid, PidfdFlags::empty())?,
             tty,
-            stdin_once: false,
-            cgroup: String::new(),
             stdin: launched.stdin.map(into_nonblocking).transpose()?,
             stdout: launched.stdout.map(into_nonblocking).transpose()?,
             stderr: launched.stderr.map(into_nonblocking).transpose()?,
             log: None,
-            conns: Vec::new(),
+            clients: Vec::new(),
             exit: None,
             stdin_buffer: Vec::new(),
             stdin_ended: false,
         })
     }
 
+    pub(super) fn is_init(&self) -> bool {
+        matches!(self.role, ProcessRole::Init { .. })
+    }
+
     pub(super) fn is_init_of(&self, container: &str) -> bool {
-        self.is_init && self.container == container
+        self.is_init() && self.container == container
+    }
+
+    /// Returns whether stdin stays open for later clients after one has ended its input.
+    pub(super) fn keeps_stdin_open(&self) -> bool {
+        matches!(self.role, ProcessRole::Init { stdin_once: false, .. })
+    }
+
+    pub(super) fn attach(&mut self, conn: u64, streams: Streams) {
+        self.clients.push(AttachedClient { conn, streams });
+    }
+
+    pub(super) fn detach(&mut self, conn: u64) {
+        self.clients.retain(|client| client.conn != conn);
+    }
+
+    /// Returns whether a connection may send frames to the process. A client that has only asked for output sends
+    /// nothing, unless it has a terminal to resize.
+    pub(super) fn accepts_input_from(&self, conn: u64) -> bool {
+        self.clients.iter().any(|client| client.conn == conn && (client.streams.stdin || self.tty))
     }
 
     pub(super) fn signal(&self, signal: Signal) -> io::Result<()> {
@@ -126,12 +168,15 @@ impl ShimProcess {
         };
         while !self.stdin_buffer.is_empty() {
             match stdin.write(&self.stdin_buffer) {
-                Ok(n) if n > 0 => drop(self.stdin_buffer.drain(..n)),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                _ => {
+                // The process takes no more input, so the rest is discarded.
+                Ok(0) | Err(_) => {
                     self.stdin_buffer.clear();
                     self.stdin_ended = true;
+                }
+                Ok(written) => {
+                    self.stdin_buffer.drain(..written);
                 }
             }
         }
@@ -147,7 +192,7 @@ impl ShimProcess {
             LogStream::Stderr => &mut self.stderr,
         };
         // The buffer is left uninitialized, so that a short line dirties only one page of it.
-        let mut data = Vec::with_capacity(64 << 10);
+        let mut data = Vec::with_capacity(READ_BUFFER_BYTES);
         match rustix::io::read(source.as_ref()?, spare_capacity(&mut data)) {
             Ok(n) if n > 0 => {
                 if let Some(log) = &mut self.log {

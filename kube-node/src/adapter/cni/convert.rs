@@ -3,6 +3,7 @@
 use cni_client::{AddResult, Address, Attachment, NetworkList};
 use ipnet::IpNet;
 use kube_api_values::quantity::Quantity;
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::seam::{NetworkStatus, PodNetwork, PortMapping, Protocol};
@@ -31,18 +32,9 @@ pub(super) fn attachment(pod: &PodNetwork, ranges: &[IpNet], network: &NetworkLi
         ("K8S_POD_INFRA_CONTAINER_ID", &pod.sandbox.0),
         ("K8S_POD_UID", &pod.pod.uid),
     ];
-    let capabilities = [
-        ("portMappings", pod.port_mappings.iter().map(port_mapping).collect()),
-        ("bandwidth", bandwidth(pod)?.into()),
-        ("ipRanges", ranges.iter().map(|range| json!([{"subnet": range.trunc()}])).collect()),
-        ("io.kubernetes.cri.pod-annotations", json!(pod.annotations)),
-    ];
 
-    let capability_args = capabilities
-        .into_iter()
-        .filter(|(name, value)| network.has_capability(name) && *value != json!([]) && *value != json!({}))
-        .map(|(name, value)| (name.to_owned(), value))
-        .collect();
+    let mut capability_args = capability_args(pod, ranges)?;
+    capability_args.retain(|name, _| network.has_capability(name));
     Ok(Attachment {
         args: args.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
         capability_args,
@@ -50,14 +42,55 @@ pub(super) fn attachment(pod: &PodNetwork, ranges: &[IpNet], network: &NetworkLi
     })
 }
 
-fn port_mapping(port: &PortMapping) -> Value {
-    let protocol = PROTOCOLS.iter().find(|(protocol, _)| *protocol == port.protocol).map(|(_, name)| name);
-    json!({
-        "hostPort": port.host_port,
-        "containerPort": port.container_port,
-        "protocol": protocol,
-        "hostIP": port.host_ip.map_or_default(|ip| ip.to_string()),
-    })
+/// Returns the argument of each capability for which the pod or the node has a setting.
+fn capability_args(pod: &PodNetwork, ranges: &[IpNet]) -> Result<Map<String, Value>> {
+    let mut args = Map::new();
+    if !pod.port_mappings.is_empty() {
+        let ports: Vec<_> = pod.port_mappings.iter().map(port_mapping).collect();
+        args.insert("portMappings".to_owned(), json!(ports));
+    }
+
+    let limits = bandwidth(pod)?;
+    if !limits.is_empty() {
+        args.insert("bandwidth".to_owned(), limits.into());
+    }
+
+    if !ranges.is_empty() {
+        // A pod gets one address of each range set, so every CIDR is a set of its own.
+        let range_sets: Vec<_> = ranges.iter().map(|range| [CniRange { subnet: range.trunc() }]).collect();
+        args.insert("ipRanges".to_owned(), json!(range_sets));
+    }
+    if !pod.annotations.is_empty() {
+        args.insert("io.kubernetes.cri.pod-annotations".to_owned(), json!(pod.annotations));
+    }
+    Ok(args)
+}
+
+/// A range in the `ipRanges` capability.
+#[derive(Serialize)]
+struct CniRange {
+    subnet: IpNet,
+}
+
+/// An entry of the `portMappings` capability.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct CniPortMapping {
+    host_port: u16,
+    container_port: u16,
+    protocol: Option<&'static str>,
+    /// Empty for all addresses.
+    #[serde(rename = "hostIP")]
+    host_ip: String,
+}
+
+fn port_mapping(port: &PortMapping) -> CniPortMapping {
+    CniPortMapping {
+        host_port: port.host_port,
+        container_port: port.container_port,
+        protocol: PROTOCOLS.iter().find(|(protocol, _)| *protocol == port.protocol).map(|(_, name)| *name),
+        host_ip: port.host_ip.map_or_default(|ip| ip.to_string()),
+    }
 }
 
 /// Builds the `bandwidth` capability. The burst is one second of traffic, because containerd's fixed 512 MiB

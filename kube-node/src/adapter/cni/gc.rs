@@ -61,7 +61,10 @@ impl CniNetworkState {
             }
 
             let deleted = self.del(&cached, &cached.attachment.netns).await;
-            if deleted.is_err() && cached.result.is_none() {
+            // A failed `DEL` is retried by the next collection. Only failed `ADD`s are ever given up, because a
+            // configuration that failed `ADD` may fail `DEL` forever.
+            let is_failed_add = cached.result.is_none();
+            if deleted.is_err() && is_failed_add {
                 failed_adds += 1;
                 if failed_adds > MAX_FAILED_ADDS {
                     let sandbox = &cached.attachment.container_id;

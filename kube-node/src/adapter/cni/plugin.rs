@@ -8,6 +8,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::wire::{CniError, CniRequest, CniResponse, MAX_MESSAGE_BYTES, code};
@@ -16,6 +17,23 @@ use crate::host::rpc::ShortSocketPath;
 const SUPPORTED_VERSIONS: [&str; 5] = ["0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"];
 /// Timeout for the server's response; shorter than the kubelet's timeout for creating a sandbox.
 const TIMEOUT: Duration = Duration::from_secs(90);
+
+/// The output of the `VERSION` command.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct VersionResult {
+    cni_version: &'static str,
+    supported_versions: &'static [&'static str],
+}
+
+/// The output of a failed command.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ErrorResult<'a> {
+    cni_version: &'a str,
+    code: u32,
+    msg: String,
+}
 
 /// Returns the CNI configuration list for a network `name`, whose plugin binary of the same name
 /// [calls](run_plugin) the server at `socket`.
@@ -45,10 +63,11 @@ pub fn run_plugin(
     let mut request = CniRequest { env, ..CniRequest::default() };
 
     let (output, exit_code) = match handle_invocation(&mut request, stdin) {
+        // A command without a result prints nothing.
         Ok(Value::Null) => return ExitCode::SUCCESS,
         Ok(result) => (result, ExitCode::SUCCESS),
         Err(CniError { code, msg }) => {
-            (json!({"cniVersion": request.version(), "code": code, "msg": msg}), ExitCode::FAILURE)
+            (json!(ErrorResult { cni_version: request.version(), code, msg }), ExitCode::FAILURE)
         }
     };
     match writeln!(stdout, "{output}") {
@@ -61,7 +80,7 @@ pub fn run_plugin(
 fn handle_invocation(request: &mut CniRequest, stdin: impl Read) -> CniResponse {
     let command = request.variable("CNI_COMMAND")?.to_owned();
     if command == "VERSION" {
-        return Ok(json!({"cniVersion": "1.1.0", "supportedVersions": SUPPORTED_VERSIONS}));
+        return Ok(json!(VersionResult { cni_version: "1.1.0", supported_versions: &SUPPORTED_VERSIONS }));
     }
 
     request.config = serde_json::from_reader(io::BufReader::new(stdin.take(MAX_MESSAGE_BYTES)))
@@ -83,8 +102,14 @@ fn handle_invocation(request: &mut CniRequest, stdin: impl Read) -> CniResponse 
         Ok(server) => {
             send_request(&server, request).map_err(|error| server_down(&command, socket, &error))?
         }
-        Err(_) if command == "DEL" && request.config["delWithoutServer"] == true => Ok(Value::Null),
-        Err(error) => Err(server_down(&command, socket, &error)),
+        Err(error) => {
+            // With this setting, the network cleans up removed sandboxes by itself once it is back.
+            let del_needs_no_server = request.config["delWithoutServer"] == true;
+            if command == "DEL" && del_needs_no_server {
+                return Ok(Value::Null);
+            }
+            Err(server_down(&command, socket, &error))
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use cri_client::v1;
-use serde_json::Value;
+use serde::Deserialize;
 
 use crate::{Error, Result};
 
@@ -33,28 +33,37 @@ impl RuntimeDirs {
 
     /// Parses containerd's configuration. Any other text yields no settings.
     fn parse(config: &str) -> Self {
-        let config: Value = serde_json::from_str(config).unwrap_or_default();
-        let cni = &config["cni"];
+        let Ok(ContainerdConfig { cni }) = serde_json::from_str(config) else { return Self::default() };
 
-        // containerd 2.1 and later report a list, `binDirs`, instead of the single `binDir`.
-        let mut bin_dirs = Vec::new();
-        if let Some(dirs) = cni["binDirs"].as_array() {
-            bin_dirs.extend(dirs.iter().filter_map(non_empty_path));
-        }
-        if let Some(dir) = non_empty_path(&cni["binDir"]) {
+        let mut bin_dirs = cni.bin_dirs.unwrap_or_default();
+        if let Some(dir) = cni.bin_dir {
             bin_dirs.push(dir);
         }
+        bin_dirs.retain(|dir| !dir.is_empty());
 
         Self {
-            conf_dir: non_empty_path(&cni["confDir"]),
+            conf_dir: cni.conf_dir.filter(|dir| !dir.is_empty()),
             bin_dirs,
-            has_template: non_empty_path(&cni["confTemplate"]).is_some(),
+            has_template: cni.conf_template.is_some_and(|template| !template.is_empty()),
         }
     }
 }
 
-fn non_empty_path(value: &Value) -> Option<PathBuf> {
-    value.as_str().filter(|text| !text.is_empty()).map(PathBuf::from)
+/// The part of containerd's configuration that concerns CNI.
+#[derive(Deserialize)]
+struct ContainerdConfig {
+    cni: ContainerdCniConfig,
+}
+
+/// containerd's CNI settings. An empty path means that the setting is unset.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ContainerdCniConfig {
+    /// containerd 2.1 and later report this list instead of the single `binDir`.
+    bin_dirs: Option<Vec<PathBuf>>,
+    bin_dir: Option<PathBuf>,
+    conf_dir: Option<PathBuf>,
+    conf_template: Option<PathBuf>,
 }
 
 fn unavailable(error: cri_client::Error) -> Error {

@@ -2,12 +2,14 @@
 
 use cri_client::v1;
 use kube_node_host::cgroup::CgroupHierarchies;
+use serde::Deserialize;
 
 use super::config::CgroupDriver;
 use super::error::{object_error, rpc_error};
 use super::{CriRuntime, cgroup, container, sandbox};
 use crate::{
     Error, Result,
+    resources::cgroups::SWAP_MAX,
     seam::{ContainerConfig, SandboxConfig},
 };
 
@@ -67,7 +69,8 @@ impl CriRuntime {
 
         let Some(security) = &mut linux.security_context else { return Ok(cri_config) };
         let has_user = security.run_as_user.is_some() || !security.run_as_username.is_empty();
-        // Naming the user drops the image's group, so only containerd, which reports that, gets it without need.
+        // Naming the user drops the image's group, which only containerd reports. Other runtimes therefore get the
+        // user only if the container's own group requires one.
         if !has_user && (security.run_as_group.is_some() || self.is_containerd().await?) {
             let request = v1::ImageStatusRequest { image: cri_config.image.clone(), verbose: true };
             let response =
@@ -81,9 +84,9 @@ impl CriRuntime {
 /// Disables swap by setting the memory+swap limit to the memory limit. Skipped if the kernel has no swap
 /// accounting, because runtimes then reject the setting, and for a container that is allowed swap.
 pub(super) fn without_swap(mut resources: v1::LinuxContainerResources) -> v1::LinuxContainerResources {
-    if resources.memory_limit_in_bytes != 0
-        && resources.unified.get(crate::resources::cgroups::SWAP_MAX).is_none_or(|limit| limit == "0")
-        && CgroupHierarchies::detect().is_ok_and(|all| all.supports_swap_limit())
+    let has_memory_limit = resources.memory_limit_in_bytes != 0;
+    let may_swap = resources.unified.get(SWAP_MAX).is_some_and(|limit| limit != "0");
+    if has_memory_limit && !may_swap && CgroupHierarchies::detect().is_ok_and(|all| all.supports_swap_limit())
     {
         resources.memory_swap_limit_in_bytes = resources.memory_limit_in_bytes;
     }
@@ -111,25 +114,52 @@ pub(super) fn set_image_user(
         security.run_as_group = Some(v1::Int64Value { value: gid });
     }
 
-    let (uid, username) = image_user(status.image.unwrap_or_default());
-    security.run_as_user = uid;
-    security.run_as_username = username;
+    match image_user(status.image.unwrap_or_default()) {
+        ImageUser::Uid(value) => security.run_as_user = Some(v1::Int64Value { value }),
+        ImageUser::Name(name) => security.run_as_username = name,
+    }
 }
 
-/// Returns the group of `USER user:group`, from containerd's verbose image status.
+/// The `info` entry of containerd's verbose image status.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ContainerdImageInfo {
+    image_spec: OciImageSpec,
+}
+
+#[derive(Deserialize)]
+struct OciImageSpec {
+    config: OciImageConfig,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct OciImageConfig {
+    user: String,
+}
+
+/// Returns the group of `USER user:group`, if the image has one and the runtime reports it as containerd does.
 fn image_group(status: &v1::ImageStatusResponse) -> Option<String> {
-    let info: serde_json::Value = serde_json::from_str(status.info.get("info")?).ok()?;
-    let (_, group) = info["imageSpec"]["config"]["User"].as_str()?.split_once(':')?;
+    let info: ContainerdImageInfo = serde_json::from_str(status.info.get("info")?).ok()?;
+    let (_, group) = info.image_spec.config.user.split_once(':')?;
     Some(group.to_owned())
 }
 
-/// Returns the user that an image runs as: its UID, otherwise its user name, otherwise root.
-pub(super) fn image_user(image: v1::Image) -> (Option<v1::Int64Value>, String) {
-    match (image.uid, image.username) {
-        (Some(uid), _) => (Some(uid), String::new()),
-        (None, name) if name.is_empty() => (Some(v1::Int64Value { value: 0 }), name),
-        (None, name) => (None, name),
+/// The user that an image runs as.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum ImageUser {
+    Uid(i64),
+    Name(String),
+}
+
+/// Returns an image's UID, otherwise its user name, otherwise root.
+pub(super) fn image_user(image: v1::Image) -> ImageUser {
+    const ROOT_UID: i64 = 0;
+
+    if let Some(uid) = image.uid {
+        return ImageUser::Uid(uid.value);
     }
+    if image.username.is_empty() { ImageUser::Uid(ROOT_UID) } else { ImageUser::Name(image.username) }
 }
 
 /// Adds a hint about `--cgroup-driver` if a sandbox was rejected for a cgroup driver mismatch. Neither

@@ -24,8 +24,7 @@ pub(super) fn exec(id: &ContainerId, request: &ExecRequest) -> v1::ExecRequest {
         tty: request.tty,
         stdin: request.stdin,
         stdout: request.stdout,
-        // Runtimes reject `stderr` together with a TTY, which has a single output stream.
-        stderr: request.stderr && !request.tty,
+        stderr: has_stderr(request),
     }
 }
 
@@ -35,8 +34,14 @@ pub(super) fn attach(id: &ContainerId, request: &ExecRequest) -> v1::AttachReque
         tty: request.tty,
         stdin: request.stdin,
         stdout: request.stdout,
-        stderr: request.stderr && !request.tty,
+        stderr: has_stderr(request),
     }
+}
+
+/// Returns whether a session has a separate stderr. Runtimes reject it together with a TTY, which has a single
+/// output stream.
+fn has_stderr(request: &ExecRequest) -> bool {
+    request.stderr && !request.tty
 }
 
 /// Shuts down a session's TCP connection on drop, even if other handles to it exist. The runtime treats that
@@ -67,11 +72,12 @@ pub(super) async fn open(url: &str, request: &ExecRequest) -> Result<ExecSession
             }),
         }
     };
+
     Ok(ExecSession {
-        stdin: request.stdin.then(|| Box::new(stdin) as _),
-        stdout: request.stdout.then(|| Box::new(stdout) as _),
-        stderr: (request.stderr && !request.tty).then(|| Box::new(stderr) as _),
-        resize: request.tty.then(|| forward_resizes(resize)),
+        stdin: if request.stdin { Some(Box::new(stdin)) } else { None },
+        stdout: if request.stdout { Some(Box::new(stdout)) } else { None },
+        stderr: if has_stderr(request) { Some(Box::new(stderr)) } else { None },
+        resize: if request.tty { Some(forward_resizes(resize)) } else { None },
         exit: exit.boxed(),
     })
 }

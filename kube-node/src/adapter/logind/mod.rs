@@ -179,7 +179,13 @@ impl ShutdownWatch {
                 Ok(false) => {
                     // The next shutdown can only be delayed with a new inhibitor lock. If taking the lock
                     // fails, end the stream so that the kubelet subscribes to logind again.
-                    self.lock = Some(inhibit(&self.logind).await.ok()?);
+                    match inhibit(&self.logind).await {
+                        Ok(lock) => self.lock = Some(lock),
+                        Err(error) => {
+                            tracing::debug!(%error, "failed to renew the inhibitor lock, subscribing again");
+                            return None;
+                        }
+                    }
                     return Some((ShutdownEvent::CalledOff, self));
                 }
                 Err(error) => tracing::warn!(%error, "ignoring a malformed shutdown signal from logind"),

@@ -60,7 +60,7 @@ impl PodDispatcher {
         if !self.allocations.needs_resize(pod) {
             // The spec may have returned to the allocated resources, which cancels a pending resize.
             if self.allocations.is_resize_pending(uid_of(pod)) {
-                self.allocations.record_decision(pod, None, self.context.clock.now());
+                self.allocations.accept_resize(pod);
             }
         } else if self.listing.is_some() {
             // Keep the resize pending, since the node's free capacity is unknown until the pod list is complete.
@@ -124,7 +124,10 @@ impl PodDispatcher {
         let allocated = self.allocations.with_allocated_resources(pod);
         let refusal = infeasible_resize(&self.context.config.resource_policies, pod, &allocated)
             .or_else(|| check_resize(&self.context, pod, &self.other_active_pods(pod)));
-        self.allocations.record_decision(pod, refusal, self.context.clock.now())
+        match refusal {
+            Some(refusal) => self.allocations.refuse_resize(pod, refusal, self.context.clock.now()),
+            None => self.allocations.accept_resize(pod),
+        }
     }
 }
 

@@ -32,7 +32,9 @@ const REPLACED_STATIC_POD_GRACE_SECONDS: i64 = 10;
 impl PodDispatcher {
     /// Applies the manifests, also to the static pods that were running before the kubelet started.
     pub(in crate::agent) async fn update_static_pods(&mut self, desired: DesiredStaticPods) {
-        if !self.knows_retained_pods || !self.pods.retained().is_empty() {
+        // Pods from before the start have no worker, so they can only be found in the runtime.
+        let may_have_earlier_pods = !self.knows_retained_pods || !self.pods.retained().is_empty();
+        if may_have_earlier_pods {
             match self.stop_replaced_static_pods(&desired).await {
                 Ok(retained) => self.set_retained(&retained),
                 Err(error) => tracing::warn!(
@@ -125,19 +127,22 @@ impl PodDispatcher {
                 continue;
             }
 
-            match desired.pods.get(&NamespacedName::of(&pod)) {
-                Some(successor) if successor.metadata.uid != pod.metadata.uid => {
-                    tracing::debug!(pod = %sandbox.pod, "stopping an earlier version of a static pod");
-                    self.spawn(uid, &Arc::new(pod), ApiPodState::Deleted(self.context.clock.now()));
-                }
-                None if !desired.is_complete && runs_from_manifest(&sandbox) => {
+            let Some(current) = desired.pods.get(&NamespacedName::of(&pod)) else {
+                // Unless an unreadable manifest may define it, the pod is left to the orphan cleanup.
+                if !desired.is_complete && runs_from_manifest(&sandbox) {
                     tracing::warn!(
                         pod = pod.metadata.name,
                         "keeping a static pod until all manifests are readable"
                     );
                     retained.insert(uid);
                 }
-                _ => {}
+                continue;
+            };
+
+            let has_manifest_changed = current.metadata.uid != pod.metadata.uid;
+            if has_manifest_changed {
+                tracing::debug!(pod = %sandbox.pod, "stopping an earlier version of a static pod");
+                self.spawn(uid, &Arc::new(pod), ApiPodState::Deleted(self.context.clock.now()));
             }
         }
         Ok(retained)

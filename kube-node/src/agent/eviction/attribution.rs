@@ -97,7 +97,7 @@ impl DiskUsers<'_> {
 
         let mut blamed = self.largest(&shares);
         // Data within claims is expected, so unused images must make room for it.
-        let spares_images = total(&blamed, ClaimFit::LargerThanDisk) > self.images;
+        let spares_images = total_up_to(&blamed, ClaimFit::LargerThanDisk) > self.images;
 
         // A smaller volume is blamed too if it takes the room that the largest ones have left.
         for share in &shares {
@@ -164,14 +164,19 @@ impl DiskUsers<'_> {
             sum_by_namespace(self.pods.iter().map(|(pod, used)| (pod.namespace.as_str(), *used)));
         let ephemeral = by_namespace.into_values().max().unwrap_or(0);
 
-        // Half of the shortage is enough, because the disk and its users are not measured at the same moment.
-        let needed = ephemeral.max(self.starved.shortage() / 2);
-        if total(shares, ClaimFit::LargerThanDisk) > needed {
+        let needed = ephemeral.max(self.amount_to_explain());
+        if total_up_to(shares, ClaimFit::LargerThanDisk) > needed {
             return true;
         }
 
         // Data within claims is expected, so it is the cause only if no pods hold a significant amount.
-        total(shares, ClaimFit::Within) > needed && ephemeral < self.significant()
+        total(shares) > needed && ephemeral < self.significant()
+    }
+
+    /// Returns the usage that accounts for the shortage. Half of it is enough, because the disk and its users are
+    /// not measured at the same moment.
+    fn amount_to_explain(&self) -> u64 {
+        self.starved.shortage() / 2
     }
 
     /// Returns the least usage that matters. The shortage alone is tiny when the threshold has just been met.
@@ -181,9 +186,9 @@ impl DiskUsers<'_> {
 
     /// Returns the first kind of fit whose volumes, together with those blamed before them, use a significant amount.
     fn last_blamed_fit(&self, shares: &[VolumeShare<'_>]) -> ClaimFit {
-        if total(shares, ClaimFit::Exceeded) >= self.significant() {
+        if total_up_to(shares, ClaimFit::Exceeded) >= self.significant() {
             ClaimFit::Exceeded
-        } else if total(shares, ClaimFit::LargerThanDisk) >= self.significant() {
+        } else if total_up_to(shares, ClaimFit::LargerThanDisk) >= self.significant() {
             ClaimFit::LargerThanDisk
         } else {
             ClaimFit::Within
@@ -209,7 +214,7 @@ impl DiskUsers<'_> {
             let largest = own.first().map_or(0, |share| share.amount);
             blamed.extend(own.into_iter().filter(|share| share.amount > largest / NEGLIGIBLE_RATIO));
 
-            if total(&blamed, ClaimFit::Within) >= self.starved.shortage() / 2 {
+            if total(&blamed) >= self.amount_to_explain() {
                 break;
             }
         }
@@ -250,8 +255,12 @@ impl DiskUsers<'_> {
     }
 }
 
+fn total(shares: &[VolumeShare<'_>]) -> u64 {
+    shares.iter().map(|share| share.amount).sum()
+}
+
 /// Sums the amounts of the volumes that are blamed no later than those of `fit`.
-fn total(shares: &[VolumeShare<'_>], fit: ClaimFit) -> u64 {
+fn total_up_to(shares: &[VolumeShare<'_>], fit: ClaimFit) -> u64 {
     shares.iter().filter(|share| share.fit <= fit).map(|share| share.amount).sum()
 }
 

@@ -198,7 +198,14 @@ impl HostStatsProvider {
             tokio::time::timeout(STEP_TIMEOUT, self.collector.summary(SummaryScope::CpuAndMemory)).await;
         let mut pods = match summary {
             Ok(Ok(summary)) => summary.pods,
-            Ok(Err(_)) | Err(_) => Vec::new(),
+            Ok(Err(error)) => {
+                tracing::debug!(%error, "failed to get the stats summary, ranking pods by their cgroups");
+                Vec::new()
+            }
+            Err(_elapsed) => {
+                tracing::debug!("timed out getting the stats summary, ranking pods by their cgroups");
+                Vec::new()
+            }
         };
         pods.extend(self.cgroup_usage().await?);
         Ok(pods)

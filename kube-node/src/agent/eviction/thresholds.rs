@@ -12,6 +12,9 @@ use crate::{
     pod::pressure::NodePressure,
 };
 
+/// A resource is nearly exhausted when less than its eviction threshold divided by this is available.
+const FLOOR_DIVISOR: u64 = 4;
+
 /// The signals that one loop of the eviction manager watches.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(in crate::agent) enum SignalGroup {
@@ -121,9 +124,10 @@ impl StarvedResource {
 
     /// Returns the part of the threshold that is kept free even from volumes within their claims.
     pub(super) fn floor(&self) -> u64 {
-        self.threshold.minimum / 4
+        self.threshold.minimum / FLOOR_DIVISOR
     }
 
+    /// Returns whether less than the [`floor`](Self::floor) is left, from which on every blamed volume is stopped.
     pub(super) fn is_nearly_exhausted(&self) -> bool {
         self.threshold.available < self.floor()
     }

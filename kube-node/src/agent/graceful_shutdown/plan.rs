@@ -54,13 +54,19 @@ pub(super) enum PodProgress {
 pub(super) struct ShutdownSchedule {
     /// The groups that are not terminating yet, lowest priority first.
     groups: VecDeque<PriorityGroup>,
-    /// The pods of the group that the shutdown is waiting for.
-    current_group: Vec<PodUid>,
-    group_deadline: Timestamp,
+    /// The group whose termination was requested last.
+    current_group: Option<TerminatingGroup>,
     /// All pods whose termination has been requested.
     terminating: Vec<PodUid>,
-    /// The deadline for reporting the final pod statuses.
+    /// The deadline for reporting the final pod statuses, once all groups have had their time.
     flush_deadline: Option<Timestamp>,
+}
+
+/// A priority group for which the next one waits until `deadline` at most.
+#[derive(Debug)]
+struct TerminatingGroup {
+    pods: Vec<PodUid>,
+    deadline: Timestamp,
 }
 
 impl ShutdownSchedule {
@@ -79,13 +85,7 @@ impl ShutdownSchedule {
 
         // Skip empty groups, so that their periods are not waited for.
         groups.retain(|group| !group.pods.is_empty());
-        Self {
-            groups,
-            current_group: Vec::new(),
-            group_deadline: Timestamp::MIN,
-            terminating: Vec::new(),
-            flush_deadline: None,
-        }
+        Self { groups, current_group: None, terminating: Vec::new(), flush_deadline: None }
     }
 
     /// Returns the next action at time `now`. `progress` takes a pod's UID.
@@ -94,16 +94,17 @@ impl ShutdownSchedule {
         now: Timestamp,
         progress: impl Fn(&str) -> PodProgress,
     ) -> ShutdownStep {
-        if now < self.group_deadline
-            && self.current_group.iter().any(|uid| progress(uid.as_str()) == PodProgress::Terminating)
+        if let Some(current) = &self.current_group
+            && now < current.deadline
+            && current.pods.iter().any(|uid| progress(uid.as_str()) == PodProgress::Terminating)
         {
-            return ShutdownStep::Wait(self.group_deadline);
+            return ShutdownStep::Wait(current.deadline);
         }
 
         if let Some(group) = self.groups.pop_front() {
-            self.group_deadline = deadline_after(now, group.period);
-            self.current_group = group.pods.iter().map(|pod| pod.uid.clone()).collect();
-            self.terminating.extend_from_slice(&self.current_group);
+            let pods: Vec<PodUid> = group.pods.iter().map(|pod| pod.uid.clone()).collect();
+            self.terminating.extend_from_slice(&pods);
+            self.current_group = Some(TerminatingGroup { pods, deadline: deadline_after(now, group.period) });
             return ShutdownStep::Terminate(group.pods);
         }
 

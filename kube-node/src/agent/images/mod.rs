@@ -32,6 +32,8 @@ const GC_SPAN: &str = "Images/GarbageCollect";
 /// The number of the eviction manager's checks for which a collection waits to hear whether local volumes fill
 /// the disk.
 const VOLUME_VERDICT_CHECKS: u32 = 2;
+/// An amount to free that is never reached, so that every eligible image is removed.
+const AS_MUCH_AS_POSSIBLE: u64 = u64::MAX;
 
 /// The node's image garbage collector.
 pub(super) struct ImageGcManager {
@@ -106,7 +108,7 @@ impl ImageGcManager {
     async fn serve_requests_until(&mut self, deadline: Instant, requests: &mut ImageReclaimReceiver) {
         while let Ok(Some(done)) = tokio::time::timeout_at(deadline, requests.recv()).await {
             if self.is_enabled()
-                && let Err(error) = self.remove_unused(u64::MAX).await
+                && let Err(error) = self.remove_unused(AS_MUCH_AS_POSSIBLE).await
             {
                 tracing::warn!(%error, "failed to remove unused images, so pods may be evicted instead");
             }
@@ -173,7 +175,8 @@ impl ImageGcManager {
         let lacks_space = self.pulls.take_lacks_space().await;
         let is_spared = self.volumes.shortage().is_some_and(|shortage| shortage.spares_images);
         if lacks_space && !is_spared && self.is_enabled() {
-            self.remove_unused_if(u64::MAX, |image| !image.repo_digests.is_empty()).await?;
+            let can_be_pulled_again = |image: &ImageStatus| !image.repo_digests.is_empty();
+            self.remove_unused_if(AS_MUCH_AS_POSSIBLE, can_be_pulled_again).await?;
         }
         Ok(())
     }

@@ -45,6 +45,9 @@ pub(super) fn is_used(image: &ImageStatus, containers: &[ContainerStatus]) -> bo
 
 /// Returns the removable images, least recently used first. Images younger than `min_age` are kept, because
 /// they may have been pulled for a container that is being created.
+///
+/// `now` must be the time at which `records` were last updated, because the images in use are those with that
+/// `last_used`.
 pub(super) fn removable_images<'a>(
     images: &'a [ImageStatus],
     records: &BTreeMap<String, ImageRecord>,

@@ -105,15 +105,6 @@ impl MountOptions {
     }
 }
 
-/// Returns the `MS_*` flag for a mount propagation type.
-pub(super) fn propagation_flag(propagation: Propagation) -> u64 {
-    match propagation {
-        Propagation::Private => libc::MS_PRIVATE,
-        Propagation::Slave => libc::MS_SLAVE,
-        Propagation::Shared => libc::MS_SHARED,
-    }
-}
-
 /// Clones the host's mount tree at `path` as a detached mount.
 pub(super) fn clone_tree(path: &Path, depth: MountRecursion) -> io::Result<OwnedFd> {
     let mut flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
@@ -164,7 +155,7 @@ pub(super) fn add_attributes(
     depth: MountRecursion,
     attributes: MountAttrFlags,
 ) -> io::Result<()> {
-    change_mount(mount, depth, MountAttrChange { attributes: attributes.bits(), propagation: 0 })
+    change_mount(mount, depth, MountAttrChange { attributes, propagation: None })
 }
 
 /// Applies the options to the detached bind mount `tree` and attaches it at its destination.
@@ -184,8 +175,8 @@ pub(super) fn bind(
 }
 
 fn change_tree(tree: &OwnedFd, options: &MountOptions) -> io::Result<()> {
-    let propagation = propagation_flag(options.propagation.unwrap_or(Propagation::Private));
-    let all = MountAttrChange { attributes: options.recursive_attributes.bits(), propagation };
+    let propagation = options.propagation.unwrap_or(Propagation::Private);
+    let all = MountAttrChange { attributes: options.recursive_attributes, propagation: Some(propagation) };
     change_mount(tree.as_fd(), MountRecursion::Recursive, all)?;
 
     if options.attributes.is_empty() {

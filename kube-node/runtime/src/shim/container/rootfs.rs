@@ -197,6 +197,7 @@ fn switch_root(root: &RootDir, spec: &Spec) -> io::Result<()> {
         mounts::add_attributes(root.fd(), MountRecursion::Single, MountAttrFlags::MOUNT_ATTR_RDONLY)?;
     }
     pivot(root.fd())?;
-    let propagation = mounts::propagation_flag(spec.linux.rootfs_propagation.unwrap_or(Propagation::Private));
-    change_mount(root.fd(), MountRecursion::Single, MountAttrChange { attributes: 0, propagation })
+    let propagation = spec.linux.rootfs_propagation.unwrap_or(Propagation::Private);
+    let change = MountAttrChange { attributes: MountAttrFlags::empty(), propagation: Some(propagation) };
+    change_mount(root.fd(), MountRecursion::Single, change)
 }

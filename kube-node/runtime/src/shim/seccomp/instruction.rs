@@ -14,13 +14,14 @@ pub(in crate::shim) struct ClassicBpfInstruction {
     pub(super) operand: u32,
 }
 
-pub(super) const LOAD: u16 = 0x20;
-pub(super) const AND: u16 = 0x54;
-pub(super) const JUMP: u16 = 0x05;
-pub(super) const EQUAL: u16 = 0x15;
-pub(super) const GREATER: u16 = 0x25;
-pub(super) const GREATER_OR_EQUAL: u16 = 0x35;
-pub(super) const RETURN: u16 = 0x06;
+// The opcodes. libc declares their parts as `u32`, but each fits in one byte.
+pub(super) const LOAD: u16 = (libc::BPF_LD | libc::BPF_W | libc::BPF_ABS) as u16;
+pub(super) const AND: u16 = (libc::BPF_ALU | libc::BPF_AND | libc::BPF_K) as u16;
+pub(super) const JUMP: u16 = (libc::BPF_JMP | libc::BPF_JA) as u16;
+pub(super) const EQUAL: u16 = (libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K) as u16;
+pub(super) const GREATER: u16 = (libc::BPF_JMP | libc::BPF_JGT | libc::BPF_K) as u16;
+pub(super) const GREATER_OR_EQUAL: u16 = (libc::BPF_JMP | libc::BPF_JGE | libc::BPF_K) as u16;
+pub(super) const RETURN: u16 = (libc::BPF_RET | libc::BPF_K) as u16;
 
 pub(super) const KILL_PROCESS: u32 = libc::SECCOMP_RET_KILL_PROCESS;
 

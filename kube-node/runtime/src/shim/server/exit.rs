@@ -8,6 +8,7 @@ use crate::shim::conn::{ShimConnection, ShimConnectionKind};
 use crate::shim::container::run_poststop_hooks;
 use crate::shim::processes::kill_container;
 use crate::shim::protocol::{Event, Exit, Frame};
+use crate::shim::task::ProcessRole;
 
 /// The time to keep reading an exited process's output, whose pipes its children may still hold open.
 const DRAIN_TIMEOUT: SignedDuration = SignedDuration::from_secs(2);
@@ -29,12 +30,15 @@ impl ShimServer {
                 Some(signal) => SIGNAL_EXIT_CODE_BASE + signal,
                 None => status.exit_status().unwrap_or(UNKNOWN_EXIT_CODE),
             };
-            let oom = task.is_init && self.hierarchies.oom_kills(&task.cgroup) > 0;
+            let oom = match &task.role {
+                ProcessRole::Init { cgroup, .. } => self.hierarchies.oom_kills(cgroup) > 0,
+                ProcessRole::Exec => false,
+            };
             task.exit = Some(Exit { code, signal, oom, at: Timestamp::now() });
 
-            if task.is_init {
+            if let ProcessRole::Init { cgroup, .. } = &task.role {
                 // In a shared PID namespace, a container's other processes do not die with its init process.
-                kill_container(&self.hierarchies, &task.cgroup);
+                kill_container(&self.hierarchies, cgroup);
             }
         }
     }
@@ -53,11 +57,11 @@ impl ShimServer {
 
         for (id, exit) in finished {
             let Some(task) = self.tasks.remove(&id) else { continue };
-            if task.is_init {
+            if task.is_init() {
                 self.record_exit(&task.container, exit);
             }
-            for (conn, _) in &task.conns {
-                if let Some(conn) = self.conns.get_mut(conn) {
+            for client in &task.clients {
+                if let Some(conn) = self.conns.get_mut(&client.conn) {
                     conn.send(&Frame::Exit(exit));
                     conn.close_after_flush();
                 }
@@ -88,12 +92,14 @@ impl ShimServer {
                 continue;
             };
             let Some(task) = self.tasks.get_mut(&task) else { continue };
-            task.conns.retain(|(conn, _)| *conn != id);
-            if !task.is_init {
-                // Ignore the error: the process may have exited already.
-                let _ = task.signal(Signal::KILL);
-            } else if task.stdin_once {
-                task.close_stdin();
+            task.detach(id);
+            match task.role {
+                ProcessRole::Exec => {
+                    // Ignore the error: the process may have exited already.
+                    let _ = task.signal(Signal::KILL);
+                }
+                ProcessRole::Init { stdin_once: true, .. } => task.close_stdin(),
+                ProcessRole::Init { stdin_once: false, .. } => {}
             }
         }
     }

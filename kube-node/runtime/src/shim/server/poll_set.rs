@@ -86,8 +86,8 @@ impl ShimServer {
         }
 
         // A slow client applies backpressure to an exec process, but an attach client never blocks a container.
-        let is_congested = !task.is_init
-            && task.conns.iter().any(|(conn, _)| self.conns.get(conn).is_some_and(ShimConnection::is_full));
+        let mut conns = task.clients.iter().filter_map(|client| self.conns.get(&client.conn));
+        let is_congested = !task.is_init() && conns.any(ShimConnection::is_full);
         if is_congested {
             return;
         }

@@ -195,7 +195,7 @@ impl ShimServer {
         let launched = container::exec(&self.hierarchies, target, request)?;
 
         let mut task = ShimProcess::exec(request, launched)?;
-        task.conns.push((conn, request.streams));
+        task.attach(conn, request.streams);
         // With a TTY, stdin is the pty's master, which also carries the output that the shim relays.
         let stdin = if request.pass_stdin && !request.tty { task.stdin.take() } else { None };
 
@@ -210,7 +210,7 @@ impl ShimServer {
             return Err(RequestError::not_found(id));
         };
 
-        task.conns.push((conn, streams));
+        task.attach(conn, streams);
         connection.role = ShimConnectionKind::Streams(*task_id);
         Ok(())
     }

@@ -10,6 +10,13 @@ use super::{CriService, report};
 use crate::seam::{RuntimeEvent, RuntimeEventKind as Kind, SandboxFilter, SandboxState, SandboxStatus};
 use crate::{Error, Result};
 
+/// The object that an event is about. CRI reports a sandbox like a container, with the sandbox's ID as the
+/// container ID.
+enum EventSubject {
+    Container(Type),
+    Sandbox,
+}
+
 impl CriService {
     /// Streams container events. CRI has no event that requests a relist, so the stream fails if events are
     /// lost, and clients relist when they reconnect.
@@ -21,21 +28,25 @@ impl CriService {
     /// Converts an event to CRI, which sends the statuses of the sandbox and its containers along with it.
     async fn event_response(self: Arc<Self>, event: RuntimeEvent) -> Result<v1::ContainerEventResponse> {
         let created_at = report::unix_nanos(self.clock.now());
-        let (id, container_event_type) = match event.kind {
-            Kind::ContainerCreated(id) => (id.0, Some(Type::ContainerCreatedEvent)),
-            Kind::ContainerStarted(id) => (id.0, Some(Type::ContainerStartedEvent)),
-            Kind::ContainerExited(id) => (id.0, Some(Type::ContainerStoppedEvent)),
-            Kind::ContainerRemoved(id) => (id.0, Some(Type::ContainerDeletedEvent)),
-            Kind::SandboxChanged(id) => (id.0, None),
+        let (id, subject) = match event.kind {
+            Kind::ContainerCreated(id) => (id.0, EventSubject::Container(Type::ContainerCreatedEvent)),
+            Kind::ContainerStarted(id) => (id.0, EventSubject::Container(Type::ContainerStartedEvent)),
+            Kind::ContainerExited(id) => (id.0, EventSubject::Container(Type::ContainerStoppedEvent)),
+            Kind::ContainerRemoved(id) => (id.0, EventSubject::Container(Type::ContainerDeletedEvent)),
+            Kind::SandboxChanged(id) => (id.0, EventSubject::Sandbox),
+            // This is `Lagged`, or a kind that CRI cannot express. Either way the client has to relist.
             _ => return Err(Error::Unavailable { what: "event stream", reason: "events were lost".into() }),
         };
 
-        let sandbox = if container_event_type.is_some() {
-            self.container_sandbox(&id, &event.pod_uid).await?
-        } else {
-            optional(self.sandbox(&id).await)?
+        let (event_type, sandbox) = match subject {
+            EventSubject::Container(event_type) => {
+                (event_type, self.container_sandbox(&id, &event.pod_uid).await?)
+            }
+            EventSubject::Sandbox => {
+                let sandbox = optional(self.sandbox(&id).await)?;
+                (sandbox_event_type(sandbox.as_ref()), sandbox)
+            }
         };
-        let event_type = container_event_type.unwrap_or_else(|| sandbox_event_type(sandbox.as_ref()));
 
         // Clients need the pod UID even if the sandbox has been removed.
         let mut sandbox = sandbox.unwrap_or_default();

@@ -26,11 +26,16 @@ pub(super) fn info(config: Option<&impl Serialize>) -> HashMap<String, String> {
     let mut info = HashMap::new();
     // The map is only a debugging aid, so a configuration that cannot be serialized is left out.
     if let Some(config) = config
-        && let Ok(json) = serde_json::to_string(config)
+        && let Ok(json) = serde_json::to_string(&VerboseInfo { config })
     {
-        info.insert("info".to_owned(), format!("{{\"config\":{json}}}"));
+        info.insert("info".to_owned(), json);
     }
     info
+}
+
+#[derive(Serialize)]
+struct VerboseInfo<T> {
+    config: T,
 }
 
 pub(super) fn sandbox_state(state: SandboxState) -> v1::PodSandboxState {
@@ -97,14 +102,19 @@ fn namespaces(status: &SandboxStatus, config: Option<&SandboxConfig>) -> v1::Nam
 /// Converts a container to CRI, resolving a digest to its image ID through `images`. The kubelet's image
 /// garbage collection uses `image_id` to tell which images are in use.
 pub(super) fn container(from: ContainerStatus, images: &[ImageStatus]) -> v1::Container {
-    let image_id = images.iter().find(|image| image.repo_digests.contains(&from.image_ref));
+    // The reference is either a digest or already the ID.
+    let image_id = match images.iter().find(|image| image.repo_digests.contains(&from.image_ref)) {
+        Some(image) => image.id.clone(),
+        None => from.image_ref.clone(),
+    };
     let image = if from.image.is_empty() { from.image_ref.clone() } else { from.image };
+
     v1::Container {
         id: from.id.0,
         pod_sandbox_id: from.sandbox.0,
         metadata: Some(v1::ContainerMetadata { name: from.name, attempt: from.attempt }),
         image: Some(v1::ImageSpec { user_specified_image: image.clone(), image, ..Default::default() }),
-        image_id: image_id.map_or(&from.image_ref, |image| &image.id).clone(),
+        image_id,
         image_ref: from.image_ref,
         state: container::cri_state(from.state).into(),
         created_at: unix_nanos(from.created_at),

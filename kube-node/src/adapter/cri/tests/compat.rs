@@ -51,13 +51,11 @@ fn cgroup_driver_mismatch_error_mentions_flag() {
 fn image_user_defaults_to_root() {
     let user = |uid: Option<i64>, name: &str| {
         let uid = uid.map(|value| v1::Int64Value { value });
-        let (uid, name) =
-            compat::image_user(v1::Image { uid, username: name.to_owned(), ..Default::default() });
-        (uid.map(|uid| uid.value), name)
+        compat::image_user(v1::Image { uid, username: name.to_owned(), ..Default::default() })
     };
-    assert_eq!(user(Some(33), ""), (Some(33), String::new()));
-    assert_eq!(user(None, "web"), (None, "web".to_owned()));
-    assert_eq!(user(None, ""), (Some(0), String::new()), "without any it is root");
+    assert_eq!(user(Some(33), ""), compat::ImageUser::Uid(33));
+    assert_eq!(user(None, "web"), compat::ImageUser::Name("web".to_owned()));
+    assert_eq!(user(None, ""), compat::ImageUser::Uid(0), "without any it is root");
 }
 
 #[test]

@@ -10,6 +10,12 @@ use crate::seam::{
 };
 use crate::{Error, Result};
 
+/// The [`Resources::pids_limit`] that lifts the limit.
+const UNLIMITED_PIDS: i64 = -1;
+/// The prefix of the name of a seccomp or AppArmor profile on the node.
+const LOCALHOST_PREFIX: &str = "localhost/";
+
+/// Parses cgroup limits. In CRI, 0 means that a field is unset.
 pub(in super::super) fn resources(mut from: v1::LinuxContainerResources) -> Result<Resources> {
     let oom_score_adj = match i32::try_from(from.oom_score_adj) {
         Ok(0) => None,
@@ -20,7 +26,7 @@ pub(in super::super) fn resources(mut from: v1::LinuxContainerResources) -> Resu
     // Move `pids.max` from `unified` to the typed field, which also works with cgroup v1.
     let pids_limit = match from.unified.remove("pids.max").as_deref() {
         None => None,
-        Some("max") => Some(-1),
+        Some("max") => Some(UNLIMITED_PIDS),
         Some(text) => {
             Some(text.parse::<i64>().map_err(|error| Error::Invalid(format!("pids.max: {error}")))?)
         }
@@ -132,21 +138,27 @@ pub(super) fn profile(
     message: Option<v1::SecurityProfile>,
     deprecated: &str,
 ) -> Result<Option<SecurityProfile>> {
-    let (kind, name) = match (&message, deprecated) {
-        (Some(message), _) => {
-            (parse_enum("profile type", message.profile_type)?, message.localhost_ref.as_str())
-        }
-        (None, "") => return Ok(None),
-        (None, "runtime/default" | "docker/default") => (ProfileType::RuntimeDefault, ""),
-        (None, "unconfined") => (ProfileType::Unconfined, ""),
-        (None, name) if name.starts_with("localhost/") => (ProfileType::Localhost, name),
-        (None, name) => return Err(Error::Invalid(format!("unknown profile {name:?}"))),
-    };
-    Ok(Some(match kind {
+    let Some(message) = message else { return deprecated_profile(deprecated) };
+    let profile = match parse_enum("profile type", message.profile_type)? {
         ProfileType::RuntimeDefault => SecurityProfile::RuntimeDefault,
         ProfileType::Unconfined => SecurityProfile::Unconfined,
-        ProfileType::Localhost => SecurityProfile::Localhost(name.trim_prefix("localhost/").to_owned()),
-    }))
+        ProfileType::Localhost => {
+            SecurityProfile::Localhost(message.localhost_ref.trim_prefix(LOCALHOST_PREFIX).to_owned())
+        }
+    };
+    Ok(Some(profile))
+}
+
+fn deprecated_profile(text: &str) -> Result<Option<SecurityProfile>> {
+    if let Some(name) = text.strip_prefix(LOCALHOST_PREFIX) {
+        return Ok(Some(SecurityProfile::Localhost(name.to_owned())));
+    }
+    match text {
+        "" => Ok(None),
+        "runtime/default" | "docker/default" => Ok(Some(SecurityProfile::RuntimeDefault)),
+        "unconfined" => Ok(Some(SecurityProfile::Unconfined)),
+        _ => Err(Error::Invalid(format!("unknown profile {text:?}"))),
+    }
 }
 
 pub(super) fn selinux(from: v1::SeLinuxOption) -> SeLinuxLabel {
