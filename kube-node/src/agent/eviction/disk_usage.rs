@@ -62,7 +62,7 @@ impl HostStatsProvider {
             tracing::warn!("timed out reading the capacity of local volumes, using the last known");
         }
 
-        let images = self.runtime.images().usage().await.unwrap_or_default().images;
+        let images = or_empty(self.runtime.images().usage().await, "images").images;
         DiskUsage { pods, volumes, images: DirUsage { bytes: images.used_bytes, files: images.inodes_used } }
     }
 
@@ -113,7 +113,7 @@ impl HostStatsProvider {
 
     /// Measures a pod's writable layers by container name. Each name may have several instances.
     async fn measure_layers(&self, uid: &str) -> BTreeMap<String, DirUsage> {
-        let containers = self.runtime.containers(&container_filter(uid)).await.unwrap_or_default();
+        let containers = or_empty(self.runtime.containers(&container_filter(uid)).await, "containers");
         let mut layers = BTreeMap::<String, DirUsage>::new();
         for container in containers {
             let layer = self.measure_layer(&container.id).await;
@@ -125,7 +125,7 @@ impl HostStatsProvider {
 
     async fn measure_layer(&self, id: &ContainerId) -> DirUsage {
         let stats = self.runtime.stats(&ContainerFilter::by_id(id.clone()), StatsScope::WritableLayer).await;
-        let layer = stats.unwrap_or_default().pop().unwrap_or_default().writable_layer;
+        let layer = or_empty(stats, "writable layer").pop().unwrap_or_default().writable_layer;
         DirUsage { bytes: layer.used_bytes, files: layer.inodes_used }
     }
 
@@ -136,10 +136,21 @@ impl HostStatsProvider {
         let root_dir = self.config.root_dir.clone();
         let measurement = blocking(move || Ok(measure_deleted_files(&cgroups.processes(&cgroup), &root_dir)));
         match timeout(STEP_TIMEOUT, measurement).await {
-            Ok(Ok(usage)) => usage,
-            Ok(Err(_)) | Err(_) => DirUsage::default(),
+            Ok(result) => or_empty(result, "deleted files"),
+            Err(_elapsed) => {
+                tracing::debug!(pod = %pod_ref(pod), "timed out measuring deleted files, counting them as empty");
+                DirUsage::default()
+            }
         }
     }
+}
+
+/// Returns a measurement, or logs its failure and returns an empty one.
+fn or_empty<T: Default>(measurement: crate::Result<T>, subject: &str) -> T {
+    measurement.unwrap_or_else(|error| {
+        tracing::debug!(%error, subject, "failed to measure disk usage, counting it as empty");
+        T::default()
+    })
 }
 
 fn measure_volumes(tracker: &LocalVolumeTracker) -> Vec<MeasuredVolume> {
