@@ -41,9 +41,17 @@ impl BlockingThread {
     /// Starts `work` without waiting for it.
     pub(crate) fn spawn(&self, work: impl FnOnce() + Send + 'static) {
         match self {
-            // The thread outlives this sender, because it survives the panic of a job.
-            Self::Own(jobs) => drop(jobs.send(Box::new(|| drop(catch_unwind(AssertUnwindSafe(work)))))),
-            Self::Pool => drop(tokio::task::spawn_blocking(work)),
+            Self::Own(jobs) => {
+                let job: Job = Box::new(move || {
+                    // The panic hook has reported a panic, and the later jobs still need the thread.
+                    let _ = catch_unwind(AssertUnwindSafe(work));
+                });
+                // Sending cannot fail: the thread survives every job, so it outlives this sender.
+                let _ = jobs.send(job);
+            }
+            Self::Pool => {
+                tokio::task::spawn_blocking(work);
+            }
         }
     }
 
@@ -53,7 +61,11 @@ impl BlockingThread {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T> {
         let (sender, result) = oneshot::channel();
-        self.spawn(move || drop(sender.send(work())));
+        self.spawn(move || {
+            // The caller may have been cancelled.
+            let _ = sender.send(work());
+        });
+        // A panic in `work` drops the sender.
         result.await.map_err(|_| Error::closed())
     }
 }

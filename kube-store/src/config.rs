@@ -8,6 +8,13 @@ use crate::{Error, InvalidRequest, Result};
 
 /// The highest quota that a store chooses by itself.
 pub(crate) const MAX_DEFAULT_QUOTA_BYTES: u64 = 8 << 30;
+/// The highest limit on its history that a store chooses by itself.
+const MAX_DEFAULT_HISTORY_BYTES: u64 = 4 << 30;
+
+// The memory is divided by these to get the default quota, the default history limit and the largest reserve.
+const QUOTA_MEMORY_DIVISOR: u64 = 10;
+const HISTORY_MEMORY_DIVISOR: u64 = 16;
+const RESERVE_MEMORY_DIVISOR: u64 = 32;
 
 /// Limits and retention of the stores in this crate.
 #[derive(Debug, Clone)]
@@ -90,7 +97,7 @@ impl Default for Config {
             quota_reserve_bytes: 64 << 20,
             quota_reserve_prefixes: Vec::new(),
             is_marked_for_deletion: |_| false,
-            max_history_bytes: (memory_limit() / 16).min(MAX_DEFAULT_QUOTA_BYTES / 2),
+            max_history_bytes: (memory_limit() / HISTORY_MEMORY_DIVISOR).min(MAX_DEFAULT_HISTORY_BYTES),
             memory_bytes: memory_limit(),
             disk_reserve_bytes: 0,
             watch_batch_bytes: 1 << 20,
@@ -105,6 +112,10 @@ impl Default for Config {
 
 impl Config {
     /// Validates the configuration, rejecting limits that nothing could satisfy.
+    ///
+    /// # Errors
+    /// For a limit of zero, returns the [`Error::Invalid`] of a request with one byte or one operation. For an
+    /// interval of zero, returns [`Error::Unavailable`].
     pub fn validate(&self) -> Result<()> {
         if self.max_request_bytes == 0 || self.watch_batch_bytes == 0 {
             return Err(InvalidRequest::TooLarge { found: 1, limit: 0 }.into());
@@ -123,10 +134,16 @@ impl Config {
 
     /// Returns `quota_bytes`, or the share of the memory that 0 stands for.
     pub fn quota(&self) -> u64 {
-        match self.quota_bytes {
-            0 => (self.memory_bytes / 10).min(MAX_DEFAULT_QUOTA_BYTES),
-            bytes => bytes,
+        if self.has_fixed_quota() {
+            self.quota_bytes
+        } else {
+            (self.memory_bytes / QUOTA_MEMORY_DIVISOR).min(MAX_DEFAULT_QUOTA_BYTES)
         }
+    }
+
+    /// Whether the quota is configured, and not left to the store.
+    pub(crate) fn has_fixed_quota(&self) -> bool {
+        self.quota_bytes != 0
     }
 
     /// Returns the size at which history is compacted, or `u64::MAX`.
@@ -136,6 +153,6 @@ impl Config {
 
     /// Returns the reserve above a quota that leaves out the history.
     pub(crate) fn live_reserve(&self) -> u64 {
-        self.quota_reserve_bytes.min(self.memory_bytes / 32)
+        self.quota_reserve_bytes.min(self.memory_bytes / RESERVE_MEMORY_DIVISOR)
     }
 }

@@ -11,6 +11,8 @@ const MAX_INLINE_LATENCY: Duration = Duration::from_micros(250);
 /// The initial estimate of the commit latency. It is high, so that no task blocks on a commit before the disk
 /// has proven fast.
 const INITIAL_LATENCY_NANOS: u64 = u64::MAX / 8;
+/// The moving average is exponential: each commit moves it by its difference from the mean, divided by this.
+const SMOOTHING: u64 = 8;
 
 /// A moving average of commit latency, in nanoseconds. Only the thread that is committing updates it, so
 /// updates never race.
@@ -39,7 +41,7 @@ impl CommitLatency {
     pub(crate) fn record(&self, elapsed: Duration) {
         let mean = self.0.load(Ordering::Relaxed);
         let elapsed = u64::try_from(elapsed.as_nanos()).unwrap_or(INITIAL_LATENCY_NANOS);
-        self.0.store(mean - mean / 8 + elapsed / 8, Ordering::Relaxed);
+        self.0.store(mean - mean / SMOOTHING + elapsed / SMOOTHING, Ordering::Relaxed);
     }
 }
 

@@ -13,11 +13,19 @@ use crate::{Config, QuotaStatus, Result, TxnRequest};
 /// The member ID under which a store outside a Raft group records its quota.
 pub(super) const STANDALONE: u64 = 0;
 
+/// The data that counts against the quota.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum QuotaScope {
+    /// Only the current keys and values count, because the history has a limit of its own below the quota.
+    Live,
+    /// The history counts too, as in etcd.
+    Total,
+}
+
 /// The limits in effect, in bytes.
 #[derive(Debug)]
 pub(super) struct Limits {
-    /// Whether the quota leaves out the history.
-    is_live: bool,
+    scope: QuotaScope,
     /// This member's own quota.
     own_quota: AtomicU64,
     /// The name of the metadata record that holds `own_quota`.
@@ -35,7 +43,7 @@ pub(super) struct Limits {
 impl Limits {
     pub(super) fn new(state: &MvccState, config: &Config, member: u64) -> Self {
         let limits = Self {
-            is_live: config.history_limit() < config.quota(),
+            scope: if config.history_limit() < config.quota() { QuotaScope::Live } else { QuotaScope::Total },
             own_quota: AtomicU64::new(config.quota()),
             record: record_name(member),
             min_enforced_quota: AtomicU64::new(0),
@@ -47,35 +55,44 @@ impl Limits {
         limits
     }
 
-    /// Gives existing data room to grow, but never more than it had, or each restart of a full store would add some. The
-    /// records of `others` count if this member has none. Data without any was written by a release with a fixed quota,
-    /// or restored.
+    /// Raises a default quota so that the existing data can still grow by half.
     fn fit_quota_to_data(&self, state: &MvccState, config: &Config, others: impl Iterator<Item = u64>) {
-        if config.quota_bytes != 0 {
+        if config.has_fixed_quota() {
             return;
         }
         self.min_enforced_quota.store(self.min_quota_for(state, config), Ordering::Relaxed);
 
+        // The data never gets more room than it had, or each restart of a full store would add some. The records of
+        // `others` count if this member has none. Data without any was restored, or written under a fixed quota by
+        // an older release.
         let recorded = self.enforced_quota(state, &self.record).or_else(|| self.lowest_quota(state, others));
+        let previous_quota = recorded.unwrap_or(MAX_DEFAULT_QUOTA_BYTES);
+
         let used = self.used(state);
-        let needed = used.saturating_add(used / 2).min(recorded.unwrap_or(MAX_DEFAULT_QUOTA_BYTES));
-        let quota = config.quota().max(needed);
+        let with_headroom = used.saturating_add(used / 2);
+        let quota = config.quota().max(with_headroom.min(previous_quota));
         self.own_quota.store(quota, Ordering::Relaxed);
         self.group_quota.store(quota, Ordering::Relaxed);
     }
 
     /// Returns the lowest quota under which the data could have been written.
     fn min_quota_for(&self, state: &MvccState, config: &Config) -> u64 {
-        let reserve = if self.is_live { config.live_reserve() } else { config.quota_reserve_bytes };
-        self.used(state).saturating_sub(reserve.saturating_mul(2))
+        let reserve = match self.scope {
+            QuotaScope::Live => config.live_reserve(),
+            QuotaScope::Total => config.quota_reserve_bytes,
+        };
+        // A full store still accepts writes into its reserve, and deletion marks even beyond that.
+        let tolerated_excess = reserve.saturating_mul(2);
+        self.used(state).saturating_sub(tolerated_excess)
     }
 
     /// Returns the default quota that the data fills.
     fn used(&self, state: &MvccState) -> u64 {
-        if !self.is_live {
-            return state.bytes();
+        match self.scope {
+            // A default quota also limits the number of keys.
+            QuotaScope::Live => (state.bytes() - state.history_bytes()).max(state.keys() * BYTES_PER_KEY),
+            QuotaScope::Total => state.bytes(),
         }
-        (state.bytes() - state.history_bytes()).max(state.keys() * BYTES_PER_KEY)
     }
 
     /// Returns the quota in a record, unless the data has outgrown it.
@@ -103,12 +120,12 @@ impl Limits {
         let quota = self.group_quota.load(Ordering::Relaxed);
         LiveQuota {
             bytes: quota.min(self.disk_quota.load(Ordering::Relaxed)),
-            keys: if config.quota_bytes == 0 { quota / BYTES_PER_KEY } else { u64::MAX },
+            keys: if config.has_fixed_quota() { u64::MAX } else { quota / BYTES_PER_KEY },
         }
     }
 
     fn usage(&self, state: &MvccState, config: &Config) -> QuotaStatus {
-        if self.is_live {
+        if self.scope == QuotaScope::Live {
             return state.live_usage(self.live_quota(config));
         }
         QuotaStatus { used: state.bytes(), limit: self.group_quota.load(Ordering::Relaxed) }
@@ -123,7 +140,7 @@ fn record_name(member: u64) -> Bytes {
 impl MvccDriverState {
     /// Rejects puts that would exceed the quota.
     pub(super) fn check_space(&self, state: &MvccState, request: &TxnRequest) -> Result<()> {
-        if self.limits.is_live {
+        if self.limits.scope == QuotaScope::Live {
             state.check_live_space(request, self.limits.live_quota(&self.config), &self.config)
         } else {
             state.check_total_space(request, self.limits.group_quota.load(Ordering::Relaxed), &self.config)
@@ -132,12 +149,15 @@ impl MvccDriverState {
 
     /// Returns the quota for metadata records. A quota on the current keys and values does not cover them.
     pub(super) fn records_quota(&self) -> u64 {
-        if self.limits.is_live { u64::MAX } else { self.limits.own_quota() }
+        match self.limits.scope {
+            QuotaScope::Live => u64::MAX,
+            QuotaScope::Total => self.limits.own_quota(),
+        }
     }
 
     /// Returns the quota and its use, unless it is a configured number that covers the history, as etcd's is.
     pub(super) fn quota_status(&self, state: &MvccState) -> Option<QuotaStatus> {
-        if !self.limits.is_live && self.config.quota_bytes != 0 {
+        if self.limits.scope == QuotaScope::Total && self.config.has_fixed_quota() {
             return None;
         }
         Some(self.limits.usage(state, &self.config))
@@ -145,7 +165,7 @@ impl MvccDriverState {
 
     /// Lowers the limits to what the disk has room for, or raises them again.
     pub(super) fn set_disk_room(&self, room: DiskRoom) {
-        if self.limits.is_live {
+        if self.limits.scope == QuotaScope::Live {
             self.limits.history.store(self.config.history_limit().min(room.history_bytes), Ordering::Relaxed);
             self.limits.disk_quota.store(room.live_bytes, Ordering::Relaxed);
         }
@@ -160,12 +180,16 @@ impl MvccDriverState {
 
         let limit = self.limits.history();
         let budget = usize::from(MAX_COMPACTION_STEP) + 1;
-        if state.history_bytes() > limit
-            && state.sweep(budget)
-            && let Some(revision) = state.compaction_for_size(limit)
-        {
+        if state.history_bytes() <= limit {
+            return Ok(());
+        }
+
+        // The history that an earlier compaction has left to free may be all of the excess.
+        let is_swept = state.sweep(budget);
+        if is_swept && let Some(revision) = state.compaction_for_size(limit) {
             let previous = state.compacted();
             state.compact(revision)?;
+            // Slow watchers get their events before the sweep frees them.
             self.watchers.lock().save_overtaken(state, previous, self.config.watch_batch_bytes);
             state.sweep(budget);
         }
@@ -196,7 +220,7 @@ impl MvccDriverState {
     /// Adopts the lowest quota that `members` have recorded, unless this member's is configured.
     #[cfg(feature = "raft")]
     pub(super) fn adopt_group_quota(&self, state: &MvccState, members: impl Iterator<Item = u64>) {
-        if self.config.quota_bytes != 0 {
+        if self.config.has_fixed_quota() {
             return;
         }
         let limits = &self.limits;

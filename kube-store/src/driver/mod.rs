@@ -78,6 +78,13 @@ pub(crate) struct MvccDriverState {
     replicated: replicated::ReplicationHooks,
 }
 
+/// The outcome of a change that may have to wait for the pending commit.
+enum Attempt<T> {
+    Done(T),
+    /// The change must be tried again. [`MvccDriverState::write`] waits for the commit, so a retry loop does not spin.
+    AfterCommit,
+}
+
 impl MvccDriver {
     /// Starts a store without persistence. Lease expiry and auto-compaction only work if this is called
     /// within a tokio runtime.
@@ -237,20 +244,20 @@ impl MvccDriverState {
         Ok(())
     }
 
-    /// Returns `false` while writes are in flight, because their commit needs the history that this discards.
-    fn try_raise_revision(&self, state: &mut MvccState, revision: Revision) -> Result<bool> {
+    fn try_raise_revision(&self, state: &mut MvccState, revision: Revision) -> Result<Attempt<()>> {
         let head = state.head();
         if revision <= head {
-            return Ok(true);
+            return Ok(Attempt::Done(()));
         }
+        // The commit of the writes in flight needs the history that this discards.
         if state.visible() < head {
-            return Ok(false);
+            return Ok(Attempt::AfterCommit);
         }
 
         state.raise_revision(revision)?;
         let woken = self.watchers.lock().rewind(head + 1);
         wake_all(woken);
-        Ok(true)
+        Ok(Attempt::Done(()))
     }
 
     /// Reads a range in steps, releasing the lock in between. If compaction overtakes a read at the current
@@ -337,13 +344,13 @@ impl Store for MvccDriver {
             let attempt = shared.write(|state| {
                 let is_batch_full = state.unstaged_bytes() > FULL_BATCH_BYTES && shared.journal.is_some();
                 if is_batch_full && mvcc::growth(&request) > mvcc::LARGE_WRITE_BYTES {
-                    return Ok(None);
+                    return Ok(Attempt::AfterCommit);
                 }
                 shared.check_space(state, &request)?;
-                state.apply(std::mem::take(&mut request)).map(Some)
+                // No attempt follows this one, so the request can be moved out.
+                state.apply(std::mem::take(&mut request)).map(Attempt::Done)
             });
-            // An attempt that finds the batch full waits for its commit.
-            if let Some(response) = attempt.await? {
+            if let Attempt::Done(response) = attempt.await? {
                 return Ok(response);
             }
         }
@@ -451,8 +458,11 @@ impl Maintenance for MvccDriver {
     }
 
     async fn raise_revision(&self, revision: Revision) -> Result<()> {
-        // An attempt that finds writes in flight waits for their commit.
-        while !self.shared.write(|state| self.shared.try_raise_revision(state, revision)).await? {}
-        Ok(())
+        loop {
+            let attempt = self.shared.write(|state| self.shared.try_raise_revision(state, revision));
+            if let Attempt::Done(()) = attempt.await? {
+                return Ok(());
+            }
+        }
     }
 }

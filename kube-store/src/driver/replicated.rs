@@ -2,7 +2,7 @@
 //! and watches.
 
 use std::sync::OnceLock;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 
@@ -17,13 +17,13 @@ pub(crate) type CompactionCallback = Box<dyn Fn(Revision) + Send + Sync>;
 /// Whether the state is replicated, and the callback for proposing compactions.
 #[derive(Default)]
 pub(super) struct ReplicationHooks {
-    is_enabled: OnceLock<()>,
+    is_enabled: AtomicBool,
     compactor: OnceLock<CompactionCallback>,
 }
 
 impl ReplicationHooks {
     pub(super) fn is_enabled(&self) -> bool {
-        self.is_enabled.get().is_some()
+        self.is_enabled.load(Ordering::Acquire)
     }
 
     /// Requests a compaction through Raft. Returns `false` if the state is not replicated and the driver must
@@ -40,7 +40,7 @@ impl MvccDriver {
     /// Starts a driver for a state that is changed only through [`MvccDriver::with_state`].
     pub(crate) fn start_replicated(state: MvccState, config: Config, member: u64) -> Self {
         let driver = Self::with_journal(state, config, None, member);
-        driver.shared.replicated.is_enabled.get_or_init(|| ());
+        driver.shared.replicated.is_enabled.store(true, Ordering::Release);
         driver
     }
 

@@ -101,18 +101,23 @@ impl ZPage {
 
     /// Returns the representation that one media range asks for, if this page has it.
     fn representation(self, range: &str) -> Option<Representation> {
-        let kind = parameter(range, "as");
-        let media_type = match range.split(';').next()?.trim() {
-            "text/plain" | "text/*" | "*/*" if kind.is_empty() => return Some(Representation::Text),
+        let requested_type = range.split(';').next()?.trim();
+
+        // A range that names no kind can only get the text form.
+        let Some(kind) = parameter(range, "as") else {
+            let accepts_text = matches!(requested_type, "text/plain" | "text/*" | "*/*");
+            return accepts_text.then_some(Representation::Text);
+        };
+
+        if parameter(range, "g") != Some(GROUP) || kind != self.kind() {
+            return None;
+        }
+        let media_type = match requested_type {
             JSON | "application/*" | "*/*" => JSON,
             YAML => YAML,
             _ => return None,
         };
-
-        if parameter(range, "g") != GROUP || kind != self.kind() {
-            return None;
-        }
-        let version = match parameter(range, "v") {
+        let version = match parameter(range, "v")? {
             VERSION => VERSION,
             DEPRECATED_VERSION => DEPRECATED_VERSION,
             _ => return None,
@@ -233,13 +238,14 @@ fn not_acceptable() -> ZPageResponse {
 }
 
 fn quality(range: &str) -> f32 {
-    parameter(range, "q").parse().unwrap_or(1.0)
+    parameter(range, "q").and_then(|quality| quality.parse().ok()).unwrap_or(1.0)
 }
 
-/// Returns a parameter of a media range, or an empty string.
-fn parameter<'r>(range: &'r str, name: &str) -> &'r str {
+/// Returns a parameter of a media range. An empty value counts as none.
+fn parameter<'r>(range: &'r str, name: &str) -> Option<&'r str> {
     let mut parameters = range.split(';').skip(1).filter_map(|parameter| parameter.trim().split_once('='));
-    parameters.find(|(key, _)| *key == name).map_or("", |(_, value)| value)
+    let (_, value) = parameters.find(|(key, _)| *key == name)?;
+    if value.is_empty() { None } else { Some(value) }
 }
 
 /// Writes an object as YAML. Its values stay JSON, which is YAML's flow style.

@@ -4,6 +4,7 @@ mod spare_files;
 
 use std::fs::File;
 use std::io::{self, Read};
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
@@ -13,6 +14,13 @@ use rustix::io::Errno;
 /// The size of a segment's header, which precedes the first frame.
 pub(super) const SEGMENT_HEADER_LEN: u32 = 64;
 pub(crate) const MAGIC: &[u8; 16] = b"kube-store log 1";
+
+// The fields of a segment's header.
+const MAGIC_FIELD: Range<usize> = 0..16;
+const SEGMENT_FIELD: Range<usize> = 16..20;
+const CAPACITY_FIELD: Range<usize> = 20..24;
+const CHECKSUM_FIELD: Range<usize> = 24..28;
+
 /// The temporary file name of a segment that is being created.
 const TEMP_FILE_NAME: &str = "next";
 /// Zero-filling syncs after this many bytes, so that commits do not queue behind one large sync.
@@ -256,17 +264,18 @@ fn open(path: &Path, flags: OFlags) -> io::Result<File> {
 /// Encodes a segment header: magic, segment number, capacity and their CRC-32, padded with zeros.
 fn write_header(segment: u32, capacity: u32) -> [u8; SEGMENT_HEADER_LEN as usize] {
     let mut header = [0; SEGMENT_HEADER_LEN as usize];
-    header[..16].copy_from_slice(MAGIC);
-    header[16..20].copy_from_slice(&segment.to_be_bytes());
-    header[20..24].copy_from_slice(&capacity.to_be_bytes());
-    let sum = crc32fast::hash(&header[..24]);
-    header[24..28].copy_from_slice(&sum.to_be_bytes());
+    header[MAGIC_FIELD].copy_from_slice(MAGIC);
+    header[SEGMENT_FIELD].copy_from_slice(&segment.to_be_bytes());
+    header[CAPACITY_FIELD].copy_from_slice(&capacity.to_be_bytes());
+    let sum = crc32fast::hash(&header[..CHECKSUM_FIELD.start]);
+    header[CHECKSUM_FIELD].copy_from_slice(&sum.to_be_bytes());
     header
 }
 
 /// Returns the capacity in a segment's header, or `None` if the header is invalid or another segment's.
 fn read_header(segment: u32, header: &[u8; SEGMENT_HEADER_LEN as usize]) -> Option<u32> {
-    let capacity = u32::from_be_bytes(*header.get(20..)?.first_chunk()?);
+    let capacity = u32::from_be_bytes(*header[CAPACITY_FIELD].first_chunk()?);
+    // Encoding the header again verifies the magic, the segment number and the checksum.
     if *header == write_header(segment, capacity) { Some(capacity) } else { None }
 }
 

@@ -14,7 +14,9 @@
 
 use std::io;
 
-use super::super::Batch;
+use bytes::BufMut;
+
+use crate::engine::Batch;
 
 /// The size of a frame header, in bytes.
 pub(super) const FRAME_HEADER_LEN: usize = 24;
@@ -96,35 +98,43 @@ pub(super) fn seal(buffer: &mut Vec<u8>, segment: u32, mark: FrameMeta) {
     let length = u32::try_from(buffer.len() - FRAME_HEADER_LEN).unwrap_or(u32::MAX);
     let Some((head, entries)) = buffer.split_first_chunk_mut::<FRAME_HEADER_LEN>() else { return };
 
-    let fields = mark.encode(segment);
-    let mut sum = header_hasher(segment, length, &fields);
+    let meta = mark.encode(segment);
+    let mut sum = header_hasher(segment, length, &meta);
     sum.update(entries);
 
-    head[..4].copy_from_slice(&length.to_be_bytes());
-    head[4..8].copy_from_slice(&sum.finalize().to_be_bytes());
-    head[8..].copy_from_slice(&fields);
+    let mut rest = head.as_mut_slice();
+    rest.put_u32(length);
+    rest.put_u32(sum.finalize());
+    rest.put_slice(&meta);
     buffer.resize(buffer.len().next_multiple_of(ALIGN), 0);
 }
 
 impl FrameMeta {
-    /// Encodes the header fields that follow the length and the checksum.
-    fn encode(self, segment: u32) -> [u8; FRAME_HEADER_LEN - 8] {
+    /// The size of the header fields that follow the length and the checksum.
+    const LEN: usize = FRAME_HEADER_LEN - 2 * size_of::<u32>();
+
+    fn encode(self, segment: u32) -> [u8; Self::LEN] {
         let unsynced = u32::try_from(self.sequence - self.synced).unwrap_or(u32::MAX);
-        let mut fields = [0; FRAME_HEADER_LEN - 8];
-        fields[..8].copy_from_slice(&self.sequence.to_be_bytes());
-        fields[8..12].copy_from_slice(&unsynced.to_be_bytes());
-        fields[12..].copy_from_slice(&(segment - self.oldest).to_be_bytes());
+        let mut fields = [0; Self::LEN];
+        let mut rest = fields.as_mut_slice();
+        rest.put_u64(self.sequence);
+        rest.put_u32(unsynced);
+        rest.put_u32(segment - self.oldest);
         fields
     }
 }
 
-fn header_hasher(segment: u32, length: u32, fields: &[u8; FRAME_HEADER_LEN - 8]) -> crc32fast::Hasher {
-    let mut first = [0; FRAME_HEADER_LEN];
-    first[..4].copy_from_slice(&segment.to_be_bytes());
-    first[4..8].copy_from_slice(&length.to_be_bytes());
-    first[8..].copy_from_slice(fields);
+/// Returns a hasher that has consumed everything that a frame's checksum covers, except for the entries.
+fn header_hasher(segment: u32, length: u32, meta: &[u8; FrameMeta::LEN]) -> crc32fast::Hasher {
+    // The segment number is as long as the checksum, which is left out.
+    let mut covered = [0; FRAME_HEADER_LEN];
+    let mut rest = covered.as_mut_slice();
+    rest.put_u32(segment);
+    rest.put_u32(length);
+    rest.put_slice(meta);
+
     let mut sum = crc32fast::Hasher::new();
-    sum.update(&first);
+    sum.update(&covered);
     sum
 }
 

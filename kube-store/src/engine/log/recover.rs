@@ -41,14 +41,33 @@ pub(super) struct RecoveredLog {
 struct ParsedSegment {
     segment: u32,
     extent: SegmentExtent,
+    /// The sequence number of the first frame.
     first: Option<u64>,
     last: Option<FrameMeta>,
+    /// The keys of all entries, concatenated.
     keys: Vec<u8>,
-    /// Each entry's key length, with its location and value or `None` for a tombstone.
-    entries: Vec<(u32, Option<(ValueLocation, Bytes)>)>,
+    entries: Vec<ParsedEntry>,
     copier: HeapPreallocatingCopier,
 }
 
+#[derive(Debug)]
+struct ParsedEntry {
+    /// The length of the entry's part of [`ParsedSegment::keys`].
+    key_len: u32,
+    /// `None` for a tombstone.
+    value: Option<ParsedValue>,
+}
+
+#[derive(Debug)]
+struct ParsedValue {
+    location: ValueLocation,
+    bytes: Bytes,
+}
+
+/// The number of a new log's segment.
+const FIRST_SEGMENT: u32 = 1;
+/// The metadata that stands for the last frame of a log without any.
+const BEFORE_FIRST_FRAME: FrameMeta = FrameMeta { sequence: 0, synced: 0, oldest: FIRST_SEGMENT };
 /// The maximum number of reader threads. Each holds one parsed segment in memory until it is consumed.
 const MAX_READERS: usize = 4;
 /// The maximum distance by which a valid frame's sequence number can be ahead of the end of the log. More
@@ -71,7 +90,7 @@ pub(super) fn recover(disk: &SegmentDir, mode: RecoveryMode) -> io::Result<Optio
     let head = LogHead::read(disk)?;
     let run = newest_run(&disk.segments()?);
     let Some(start) = run.first().copied() else {
-        check_head(head, &run, 0)?;
+        check_head(head, &run, BEFORE_FIRST_FRAME.sequence)?;
         return Ok(None);
     };
 
@@ -176,9 +195,10 @@ impl ParsedSegment {
                 // Offsets fit in a `u32`, because the segment's capacity does.
                 let offset = (start + entry.value_offset) as u32;
                 let length = value.len() as u32;
-                (ValueLocation { segment: self.segment, offset, length }, self.copier.copy(value))
+                let location = ValueLocation { segment: self.segment, offset, length };
+                ParsedValue { location, bytes: self.copier.copy(value) }
             });
-            self.entries.push((entry.key.len() as u32, value));
+            self.entries.push(ParsedEntry { key_len: entry.key.len() as u32, value });
             consumed = entry.value_offset + entry.value.map_or(0, <[u8]>::len);
         }
         if consumed == payload.len() {
@@ -204,7 +224,8 @@ impl LogRecoveryState {
     fn next_sequence(&self) -> Option<u64> {
         match self.last {
             Some((_, mark)) => Some(mark.sequence + 1),
-            None if self.start == 1 => Some(1),
+            None if self.start == FIRST_SEGMENT => Some(BEFORE_FIRST_FRAME.sequence + 1),
+            // Garbage collection has removed the earlier segments, and with them an unknown number of frames.
             None => None,
         }
     }
@@ -228,15 +249,15 @@ impl LogRecoveryState {
         }
 
         let mut keys = parsed.keys.as_slice();
-        for (length, value) in parsed.entries {
-            let Some(key) = keys.split_off(..length as usize) else { return };
-            let location = value.as_ref().map(|(location, _)| *location);
+        for ParsedEntry { key_len, value } in parsed.entries {
+            let Some(key) = keys.split_off(..key_len as usize) else { return };
+            let location = value.as_ref().map(|value| value.location);
             if let Some(old) = self.index.set(key, location) {
                 // Drop the overwritten value from the recovery cache immediately, to free its memory.
                 self.value_cache.take(old);
             }
-            if let Some((location, value)) = value {
-                self.value_cache.push(location, value);
+            if let Some(value) = value {
+                self.value_cache.push(value.location, value.bytes);
             }
         }
     }
@@ -245,9 +266,10 @@ impl LogRecoveryState {
     fn finish(mut self, disk: &SegmentDir, run: &[u32], head: Option<LogHead>) -> io::Result<RecoveredLog> {
         let (current, mark) = match self.last {
             Some(last) => last,
-            None if self.start == 1 => (1, FrameMeta { sequence: 0, synced: 0, oldest: 1 }),
+            // Only a new log can be without frames.
+            None if self.start == FIRST_SEGMENT => (FIRST_SEGMENT, BEFORE_FIRST_FRAME),
             None => {
-                check_head(head, run, 0)?;
+                check_head(head, run, BEFORE_FIRST_FRAME.sequence)?;
                 return Err(corrupt(format!("frames of {:08x}.log are missing", self.start)));
             }
         };

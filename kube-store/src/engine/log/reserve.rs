@@ -18,6 +18,19 @@ pub(super) const SPARE_BYTES: u32 = 8 << 20;
 const MIN_FREE_SPARES: u64 = 4;
 /// The free space is checked after this many commits, and sooner after large ones.
 const COMMITS_PER_CHECK: u64 = 64;
+/// The reserve takes at most an eighth of the disk.
+const RESERVE_DISK_DIVISOR: u64 = 8;
+/// The history takes at most a 16th of a disk that has room.
+const HISTORY_DISK_DIVISOR: u64 = 16;
+/// On a full disk, the history is limited to an eighth of the reserve.
+const HISTORY_RESERVE_DIVISOR: u64 = 8;
+/// While the reserve is running out, garbage collection passes the whole log this often for each reserve's worth of
+/// commits.
+const PASSES_PER_RESERVE: u64 = 8;
+/// On a full disk, one frame holds the live entries of at most a 32nd of a spare file's size.
+const SCAN_SPARE_DIVISOR: usize = 32;
+/// The number of files that hold no new data, because they are partly used or about to be freed.
+const UNUSABLE_FILES: u64 = 3;
 
 /// The spare files of a log. The default holds nothing, and never finds the disk short.
 #[derive(Debug, Default)]
@@ -39,7 +52,7 @@ impl DiskReserve {
     /// Finds the existing spare files. Later commits create the missing ones, so that a start needs neither time nor space.
     pub(super) fn open(disk: &SegmentDir, bytes: u64, spare_size: u32) -> io::Result<Self> {
         let disk_size = disk.space()?.total;
-        let target = bytes.min(disk_size / 8);
+        let target = bytes.min(disk_size / RESERVE_DISK_DIVISOR);
         if target < MIN_FREE_SPARES * u64::from(spare_size) {
             tracing::debug!(disk_size, "the disk is too small for the store to reserve space");
             return Ok(Self { disk_size, ..Self::default() });
@@ -78,30 +91,34 @@ impl DiskReserve {
         if !self.is_running_out() {
             return SCAN_RATIO;
         }
-        usize::try_from(log_bytes() * 8 / self.target).unwrap_or(usize::MAX).max(SCAN_RATIO)
+        usize::try_from(log_bytes() * PASSES_PER_RESERVE / self.target).unwrap_or(usize::MAX).max(SCAN_RATIO)
     }
 
     /// Returns how much garbage collection may scan for one frame, so that the frame fits in a spare file.
     pub(super) fn max_scan_bytes(&self) -> usize {
-        if self.is_short { self.spare_size as usize / 32 } else { usize::MAX }
+        if self.is_short { self.spare_size as usize / SCAN_SPARE_DIVISOR } else { usize::MAX }
     }
 
     /// Returns what fits on the disk. `log_bytes` gives the size of all segments.
     pub(super) fn room(&self, log_bytes: impl FnOnce() -> u64) -> DiskRoom {
+        // The default reserve has never measured the disk.
         if self.disk_size == 0 {
             return DiskRoom::UNLIMITED;
         }
         if !self.is_short {
-            return DiskRoom { history_bytes: self.disk_size / 16, ..DiskRoom::UNLIMITED };
+            return DiskRoom { history_bytes: self.disk_size / HISTORY_DISK_DIVISOR, ..DiskRoom::UNLIMITED };
         }
 
-        // Three files are partly used or about to be freed. A third of the rest is garbage and the unused ends of segments.
         let log_and_free = log_bytes() + self.usable_free;
-        let usable = (log_and_free + self.bytes()).saturating_sub(3 * u64::from(self.spare_size)) / 3 * 2;
-        // A small log that grows into free space has smaller files than that.
+        let unusable = UNUSABLE_FILES * u64::from(self.spare_size);
+        let writable = (log_and_free + self.bytes()).saturating_sub(unusable);
+        // A third of that is garbage and the unused ends of segments.
+        let usable = writable / 3 * 2;
+        // A small log that grows into free space has smaller files, and so loses less than `unusable`.
         let usable = usable.max(log_and_free / 3);
 
-        let history_bytes = (self.target / 8).min(usable / 2);
+        // At least half is left for the current keys and values.
+        let history_bytes = (self.target / HISTORY_RESERVE_DIVISOR).min(usable / 2);
         DiskRoom { live_bytes: usable - history_bytes, history_bytes }
     }
 
@@ -110,6 +127,7 @@ impl DiskReserve {
         if self.target == 0 {
             return;
         }
+        // A commit counts for more the larger it is, so that a check is due after one spare file's worth of data.
         let weight = 1 + written as u64 * COMMITS_PER_CHECK / u64::from(self.spare_size);
         self.commits_until_check = self.commits_until_check.saturating_sub(weight);
         if self.commits_until_check > 0 {
@@ -133,6 +151,7 @@ impl DiskReserve {
 
         if self.bytes() + spare_size <= self.target {
             self.allocate(disk, self.spare_size)?;
+            // More files may be missing, so the next commit checks again.
             self.commits_until_check = 0;
         } else if let Some((spare, size)) = self.largest()
             && self.bytes() - u64::from(size) >= self.target
@@ -167,11 +186,12 @@ impl DiskReserve {
             return false;
         }
         let spare = self.next_number();
-        let is_kept = disk.segment_to_spare(segment, spare).is_ok();
-        if is_kept {
-            self.spares.insert(spare, size);
+        if let Err(error) = disk.segment_to_spare(segment, spare) {
+            tracing::debug!(%error, segment, "failed to keep an obsolete log segment as a spare file");
+            return false;
         }
-        is_kept
+        self.spares.insert(spare, size);
+        true
     }
 
     /// Makes `segment` from the smallest spare file of at least `size` bytes, and returns its file and capacity.

@@ -21,6 +21,8 @@ use super::connection::{InFlightToken, OpenStream, ReconnectingConnection, h2_er
 
 /// The length of a gRPC message prefix: the compression flag and the message length.
 const GRPC_PREFIX_LEN: usize = 5;
+/// The compression flag of a message that is not compressed.
+const UNCOMPRESSED: u8 = 0;
 /// The gRPC status header. It is in the trailers, or in the headers of a response without a message.
 static GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
@@ -45,7 +47,7 @@ impl MemberChannel {
         span.inject(head.headers_mut());
         let result = self.exchange(head, message).await;
         match &result {
-            Ok(_) => span.record_grpc_status(0, ""),
+            Ok(_) => span.record_grpc_status(tonic::Code::Ok.into(), ""),
             Err(status) => span.record_grpc_status(status.code().into(), status.message()),
         }
         decode_grpc_message(result?)
@@ -95,7 +97,7 @@ impl MemberChannel {
 pub(in crate::etcd) fn encode_grpc_message(message: &impl Message) -> Bytes {
     let length = message.encoded_len();
     let mut out = Vec::with_capacity(GRPC_PREFIX_LEN + length);
-    out.put_u8(0);
+    out.put_u8(UNCOMPRESSED);
     out.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
     // Encoding into a `Vec` cannot fail.
     let _ = message.encode(&mut out);
@@ -114,7 +116,7 @@ fn request_head(path: &'static str) -> Request<()> {
 fn decode_grpc_message<A: Message + Default>(mut chunks: Vec<Bytes>) -> Result<A, Status> {
     let mut whole = if chunks.len() == 1 { chunks.swap_remove(0) } else { chunks.concat().into() };
     match whole.split_first_chunk::<GRPC_PREFIX_LEN>() {
-        Some(([0, length @ ..], message))
+        Some(([UNCOMPRESSED, length @ ..], message))
             if u32::try_from(message.len()) == Ok(u32::from_be_bytes(*length)) =>
         {
             A::decode(whole.split_off(GRPC_PREFIX_LEN)).map_err(|error| Status::internal(error.to_string()))
@@ -167,11 +169,20 @@ async fn forward_request_body(mut messages: Body, mut stream: SendStream<Bytes>)
             frame = messages.frame() => frame,
             _ = std::future::poll_fn(|cx| stream.poll_reset(cx)) => return Ok(()),
         };
-        match frame.and_then(|frame| frame.ok()?.into_data().ok()) {
-            Some(data) => stream.send_data(data, false)?,
-            None => return stream.send_data(Bytes::new(), true),
+        match frame {
+            Some(Ok(frame)) => {
+                // Any other frame holds trailers, which end a body, and which gRPC does not send with a request.
+                let Ok(data) = frame.into_data() else { break };
+                stream.send_data(data, false)?;
+            }
+            Some(Err(status)) => {
+                tracing::debug!(%status, "failed to produce a request for etcd, ending the request stream");
+                break;
+            }
+            None => break,
         }
     }
+    stream.send_data(Bytes::new(), true)
 }
 
 async fn await_response(

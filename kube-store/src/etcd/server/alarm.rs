@@ -29,14 +29,33 @@ pub(super) struct AlarmStore {
 #[derive(Debug, Default)]
 struct CachedAlarms {
     version: u64,
-    /// The member ID and the type of each alarm.
-    all: BTreeSet<(u64, i32)>,
+    all: BTreeSet<Alarm>,
 }
 
 impl CachedAlarms {
     fn is_active(&self, kind: AlarmType) -> bool {
-        self.all.iter().any(|(_, alarm)| *alarm == kind as i32)
+        self.all.iter().any(|alarm| alarm.kind == kind as i32)
     }
+}
+
+/// An [`AlarmMember`] that can be ordered.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Alarm {
+    member_id: u64,
+    /// An [`AlarmType`] as it is stored, which may be one that this release does not know.
+    kind: i32,
+}
+
+impl From<AlarmMember> for Alarm {
+    fn from(member: AlarmMember) -> Self {
+        Self { member_id: member.member_id, kind: member.alarm }
+    }
+}
+
+#[derive(Clone, Copy)]
+enum AlarmChange {
+    Activate,
+    Deactivate,
 }
 
 /// Whether a request adds data to the store, which a `NOSPACE` alarm may forbid.
@@ -57,15 +76,16 @@ impl AlarmStore {
         let active = self.active.read();
         let Some(alarms) = active.as_ref() else { return Ok(Vec::new()) };
 
-        let all = alarms.all.iter().map(|&(member_id, alarm)| AlarmMember { member_id, alarm });
+        let all =
+            alarms.all.iter().map(|alarm| AlarmMember { member_id: alarm.member_id, alarm: alarm.kind });
         Ok(all.filter(|member| kind == AlarmType::None || member.alarm() == kind).collect())
     }
 
     /// Activates an alarm. Idempotent.
     pub(super) async fn activate(&self, member: AlarmMember) -> Result<(), Status> {
         self.load().await?;
-        self.persist(&member, Some(Bytes::new())).await;
-        self.active.write().get_or_insert_default().all.insert((member.member_id, member.alarm));
+        self.persist(&member, AlarmChange::Activate).await;
+        self.active.write().get_or_insert_default().all.insert(Alarm::from(member));
         Ok(())
     }
 
@@ -73,8 +93,8 @@ impl AlarmStore {
     pub(super) async fn deactivate(&self, member: AlarmMember) -> Result<bool, Status> {
         let was_active = self.list(AlarmType::None).await?.contains(&member);
         if was_active {
-            self.persist(&member, None).await;
-            self.active.write().get_or_insert_default().all.remove(&(member.member_id, member.alarm));
+            self.persist(&member, AlarmChange::Deactivate).await;
+            self.active.write().get_or_insert_default().all.remove(&Alarm::from(member));
         }
         Ok(was_active)
     }
@@ -104,9 +124,13 @@ impl AlarmStore {
         }
     }
 
-    /// Writes an alarm's record, or deletes it if `value` is `None`. The record's name holds the whole alarm.
-    async fn persist(&self, member: &AlarmMember, value: Option<Bytes>) {
+    /// Writes or deletes an alarm's record. The record's name holds the whole alarm, so its value is empty.
+    async fn persist(&self, member: &AlarmMember, change: AlarmChange) {
         let name: Bytes = [ALARM_PREFIX, &member.encode_to_vec()].concat().into();
+        let value = match change {
+            AlarmChange::Activate => Some(Bytes::new()),
+            AlarmChange::Deactivate => None,
+        };
         let written = match records::writable(&*self.store) {
             Ok(metadata) => metadata.write_records(vec![(name, value)]).await,
             Err(error) => Err(error),
@@ -129,7 +153,7 @@ impl AlarmStore {
         let records = records::read(&*self.store).await.map_err(convert::status)?;
         let members =
             records.keys().filter_map(|name| AlarmMember::decode(name.strip_prefix(ALARM_PREFIX)?).ok());
-        let all = members.map(|member| (member.member_id, member.alarm)).collect();
+        let all = members.map(Alarm::from).collect();
         *self.active.write() = Some(CachedAlarms { version, all });
         Ok(())
     }

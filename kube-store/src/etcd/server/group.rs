@@ -47,8 +47,8 @@ impl ResponseHeaderFields {
 /// A snapshot of this member's Raft status.
 #[derive(Debug, Clone, Default)]
 pub(super) struct MemberRaftStatus {
-    /// The leader's member ID, or 0 if there is no leader.
-    pub(super) leader: u64,
+    /// The leader's member ID.
+    pub(super) leader: Option<u64>,
     pub(super) term: u64,
     pub(super) committed: u64,
     pub(super) applied: u64,
@@ -76,7 +76,7 @@ impl ClusterMembership {
             Self::Standalone(_) => {
                 let index = u64::try_from(revision).unwrap_or(0);
                 MemberRaftStatus {
-                    leader: STANDALONE_ID,
+                    leader: Some(STANDALONE_ID),
                     term: 1,
                     committed: index,
                     applied: index,
@@ -87,7 +87,7 @@ impl ClusterMembership {
             Self::Raft(store) => {
                 let status = store.raft_status();
                 MemberRaftStatus {
-                    leader: status.leader.unwrap_or(0),
+                    leader: status.leader,
                     term: status.term,
                     committed: status.committed,
                     applied: status.applied,
@@ -225,7 +225,7 @@ impl ClusterMembership {
         if member.peer_ur_ls == urls {
             return Ok(());
         }
-        self.check_urls(&urls, id)?;
+        self.check_urls(&urls, Some(id))?;
         match self {
             Self::Standalone(_) => {
                 Err(Status::unimplemented("etcdserver: this server's peer URLs are given when it starts"))
@@ -253,7 +253,7 @@ impl ClusterMembership {
     /// Transfers leadership to the member `to`. Fails unless this member is the leader.
     pub(super) async fn move_leader(&self, to: u64) -> Result<(), Status> {
         let fields = self.header_fields();
-        if self.raft_view(0).leader != fields.member {
+        if self.raft_view(0).leader != Some(fields.member) {
             return Err(Status::failed_precondition("etcdserver: not leader"));
         }
         if self.find(to).map_or(true, |member| member.is_learner) {
@@ -271,30 +271,37 @@ impl ClusterMembership {
         found.ok_or_else(|| Status::not_found("etcdserver: member not found"))
     }
 
-    /// Rejects peer URLs that another member already uses.
-    fn check_urls(&self, urls: &[String], id: u64) -> Result<(), Status> {
+    /// Rejects peer URLs that a member other than `owner` already uses. A new member's URLs have no owner yet.
+    fn check_urls(&self, urls: &[String], owner: Option<u64>) -> Result<(), Status> {
         let others = self.members();
-        let mut others = others.iter().filter(|member| member.id != id);
+        let mut others = others.iter().filter(|member| Some(member.id) != owner);
         if others.any(|member| urls.iter().any(|url| member.peer_ur_ls.contains(url))) {
             return Err(Status::failed_precondition("etcdserver: Peer URLs already exists"));
         }
         Ok(())
     }
 
+    /// Rejects a second learner, and a voter whose addition would leave the started voters without a quorum.
     fn check_add(&self, urls: &[String], learner: bool) -> Result<(), Status> {
-        self.check_urls(urls, 0)?;
+        self.check_urls(urls, None)?;
         let members = self.members();
-        if learner && members.iter().any(|member| member.is_learner) {
-            return Err(Status::failed_precondition("etcdserver: too many learner members in cluster"));
+
+        // A learner does not change the quorum.
+        if learner {
+            if members.iter().any(|member| member.is_learner) {
+                return Err(Status::failed_precondition("etcdserver: too many learner members in cluster"));
+            }
+            return Ok(());
         }
+
         let voters = voters(&members);
+        let started = count_started(&voters);
+        let keeps_quorum = started >= quorum(voters.len() + 1);
+        // A single voter is never a quorum of two, so without this exception its cluster could not grow.
+        let is_second_voter = voters.len() <= 1;
         // With one started and one unstarted voter, adding a third can restore the quorum.
-        let can_restore_quorum = voters.len() == 2 && count_started(&voters) == 1;
-        if !learner
-            && !can_restore_quorum
-            && count_started(&voters) < quorum(voters.len() + 1)
-            && voters.len() > 1
-        {
+        let can_restore_quorum = voters.len() == 2 && started == 1;
+        if !(keeps_quorum || is_second_voter || can_restore_quorum) {
             return Err(Status::failed_precondition(NOT_ENOUGH_STARTED_MEMBERS));
         }
         Ok(())
@@ -306,7 +313,8 @@ impl ClusterMembership {
         let mut voters = voters(&members);
         let before = voters.len();
         voters.retain(|member| member.id != id);
-        if voters.len() < before && count_started(&voters) < quorum(voters.len()).max(1) {
+        let removes_voter = voters.len() < before;
+        if removes_voter && count_started(&voters) < quorum(voters.len()) {
             return Err(Status::failed_precondition(NOT_ENOUGH_STARTED_MEMBERS));
         }
         Ok(())

@@ -95,22 +95,36 @@ impl MvccHistorySnapshot {
 
     /// Reads the history up to `revision`, or up to the current revision if `None`.
     pub(super) async fn read(store: &dyn Store, revision: Option<Revision>) -> Result<Self> {
-        let mut restarts = 0;
+        match revision {
+            Some(revision) => Self::read_up_to(store, revision).await,
+            None => Self::read_latest(store).await,
+        }
+    }
+
+    /// Reads the history up to a fixed revision. Starts over after each compaction, until one reaches that revision.
+    async fn read_up_to(store: &dyn Store, revision: Revision) -> Result<Self> {
         loop {
             let status = store.status().await?;
-            let last = revision.unwrap_or(status.revision);
-            match Self::read_between(store, status.compacted, last).await {
-                // A store at the limit of its history compacts all the time, so the start of the history is never read.
-                Err(Error::Compacted { .. }) if revision.is_none() && restarts == MAX_RESTARTS => {
-                    tracing::debug!("compactions keep overtaking the read of the history, leaving it out");
-                    return Self::read_current(store).await;
-                }
-                Err(Error::Compacted { compacted }) if revision.is_none() || compacted < last => {
-                    restarts += 1
-                }
+            match Self::read_between(store, status.compacted, revision).await {
+                Err(Error::Compacted { compacted }) if compacted < revision => {}
                 read => return read,
             }
         }
+    }
+
+    /// Reads the history up to the current revision, or only the keys if compactions keep overtaking the read.
+    async fn read_latest(store: &dyn Store) -> Result<Self> {
+        for _ in 0..=MAX_RESTARTS {
+            let status = store.status().await?;
+            match Self::read_between(store, status.compacted, status.revision).await {
+                Err(Error::Compacted { .. }) => {}
+                read => return read,
+            }
+        }
+
+        // A store at the limit of its history compacts all the time, so the start of the history is never read.
+        tracing::debug!("compactions keep overtaking the read of the history, leaving it out");
+        Self::read_current(store).await
     }
 
     /// Reads the keys at the current revision, without history.

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use bytes::Bytes;
 use http_body_util::Full;
 use tonic::body::Body;
-use tonic::codegen::http;
+use tonic::codegen::http::{self, StatusCode};
 
 use super::etcd_server::{EtcdServer, VERSION};
 use crate::RangeRequest;
@@ -79,9 +79,10 @@ pub(super) async fn serve_endpoint(server: &EtcdServer, uri: &http::Uri) -> Http
     let query = HealthQueryParams::from_uri(uri);
     match uri.path() {
         "/health" => health(server, &query).await,
-        "/version" => json(200, format!("{{\"etcdserver\":\"{VERSION}\",\"etcdcluster\":\"3.5.0\"}}")),
+        "/version" => json(StatusCode::OK, format!(r#"{{"etcdserver":"{VERSION}","etcdcluster":"3.5.0"}}"#)),
         "/metrics" => {
-            respond(200, kube_shared_telemetry::prometheus::CONTENT_TYPE, server.render_metrics().await)
+            let page = server.render_metrics().await;
+            respond(StatusCode::OK, kube_shared_telemetry::prometheus::CONTENT_TYPE, page)
         }
         path => match checks_for_path(path) {
             Some(checks) => probe(server, &checks, &query).await,
@@ -105,21 +106,21 @@ fn checks_for_path(path: &str) -> Option<Vec<HealthCheck>> {
 }
 
 pub(super) fn not_found() -> HttpResponse {
-    plain(404, "404 page not found\n")
+    plain(StatusCode::NOT_FOUND, "404 page not found\n")
 }
 
-pub(super) fn plain(status: u16, text: &str) -> HttpResponse {
+pub(super) fn plain(status: StatusCode, text: &str) -> HttpResponse {
     respond(status, TEXT_PLAIN, text.into())
 }
 
-fn respond(status: u16, kind: &'static str, text: String) -> HttpResponse {
+fn respond(status: StatusCode, content_type: &'static str, text: String) -> HttpResponse {
     let mut response = http::Response::new(Body::new(Full::new(Bytes::from(text))));
-    *response.status_mut() = http::StatusCode::from_u16(status).unwrap_or_default();
-    response.headers_mut().insert(http::header::CONTENT_TYPE, http::HeaderValue::from_static(kind));
+    *response.status_mut() = status;
+    response.headers_mut().insert(http::header::CONTENT_TYPE, http::HeaderValue::from_static(content_type));
     response
 }
 
-pub(super) fn json(status: u16, text: String) -> HttpResponse {
+pub(super) fn json(status: StatusCode, text: String) -> HttpResponse {
     respond(status, "application/json", text)
 }
 
@@ -169,13 +170,13 @@ async fn health(server: &EtcdServer, query: &HealthQueryParams) -> HttpResponse 
     }
 
     server.metrics.healthy.add(1);
-    json(200, "{\"health\":\"true\",\"reason\":\"\"}".into())
+    json(StatusCode::OK, r#"{"health":"true","reason":""}"#.into())
 }
 
 /// Counts a failed `/health` request and builds its response.
 fn unhealthy(server: &EtcdServer, reason: &str) -> HttpResponse {
     server.metrics.unhealthy.add(1);
-    json(503, format!("{{\"health\":\"false\",\"reason\":\"{reason}\"}}"))
+    json(StatusCode::SERVICE_UNAVAILABLE, format!(r#"{{"health":"false","reason":"{reason}"}}"#))
 }
 
 impl HealthCheck {
@@ -215,9 +216,12 @@ async fn probe(server: &EtcdServer, checks: &[HealthCheck], query: &HealthQueryP
             }
         };
     }
-    if ok && !query.verbose {
-        text.clear();
+
+    if !ok {
+        plain(StatusCode::SERVICE_UNAVAILABLE, &format!("{text}not ready\n"))
+    } else if query.verbose {
+        plain(StatusCode::OK, &format!("{text}ok\n"))
+    } else {
+        plain(StatusCode::OK, "ok\n")
     }
-    text.push_str(if ok { "ok\n" } else { "not ready\n" });
-    respond(if ok { 200 } else { 503 }, TEXT_PLAIN, text)
 }

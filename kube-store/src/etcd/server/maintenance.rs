@@ -138,7 +138,7 @@ impl pb::maintenance_server::Maintenance for EtcdServer {
         if let Some(failure) = &status.failure {
             errors.push(failure.to_string());
         }
-        if view.leader == 0 {
+        if view.leader.is_none() {
             errors.push("etcdserver: no leader".to_owned());
         }
         errors.extend(alarms.iter().map(describe_alarm));
@@ -149,7 +149,7 @@ impl pb::maintenance_server::Maintenance for EtcdServer {
             db_size: saturating_i64(self.db_size(&status)),
             db_size_in_use: saturating_i64(quota.used),
             db_size_quota: saturating_i64(quota.limit),
-            leader: view.leader,
+            leader: view.leader.unwrap_or_default(),
             raft_index: view.committed,
             raft_applied_index: view.applied,
             raft_term: view.term,

@@ -12,22 +12,111 @@ use crate::prometheus::protobuf::ProtobufEncoder;
 /// The `Content-Type` of the Prometheus text format.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Builds a metrics page, one family at a time.
+/// Builds a metrics page, one family at a time. The page is text, unless
+/// [`MetricsPage::render`](crate::prometheus::MetricsPage::render) has negotiated protobuf.
 #[derive(Debug, Default)]
 pub struct TextEncoder {
-    text: String,
-    family: &'static str,
-    /// Receives the metrics in place of `text` if the scraper prefers protobuf.
-    protobuf: Option<ProtobufEncoder>,
+    output: Output,
 }
 
-// The results of `write!` are ignored, because writing to a `String` cannot fail.
+#[derive(Debug)]
+enum Output {
+    Text(TextPage),
+    Protobuf(ProtobufEncoder),
+}
+
+/// A page in the text format.
+#[derive(Debug, Default)]
+struct TextPage {
+    text: String,
+    /// The name of the current family.
+    family: &'static str,
+}
+
 impl TextEncoder {
     /// Starts the family that the following samples belong to. `help` is one line, and is omitted if empty.
     pub fn family(&mut self, name: &'static str, kind: MetricType, help: &str) {
-        if let Some(protobuf) = &mut self.protobuf {
-            return protobuf.family(name, kind, help);
+        match &mut self.output {
+            Output::Text(page) => page.family(name, kind, help),
+            Output::Protobuf(page) => page.family(name, kind, help),
         }
+    }
+
+    /// Writes a family with a single unlabelled sample.
+    pub fn single(&mut self, name: &'static str, kind: MetricType, help: &str, value: impl Display) {
+        self.family(name, kind, help);
+        self.sample(&[], value);
+    }
+
+    /// Writes a sample of the current family.
+    pub fn sample(&mut self, labels: &[(&str, &str)], value: impl Display) {
+        match &mut self.output {
+            Output::Text(page) => page.line("", labels, &value),
+            Output::Protobuf(page) => page.sample(labels, &value, None),
+        }
+    }
+
+    /// Writes a sample of the current family with a timestamp, in milliseconds since the Unix epoch.
+    pub fn sample_at(&mut self, labels: &[(&str, &str)], value: impl Display, timestamp: i64) {
+        match &mut self.output {
+            Output::Text(page) => page.line("", labels, &format_args!("{value} {timestamp}")),
+            Output::Protobuf(page) => page.sample(labels, &value, Some(timestamp)),
+        }
+    }
+
+    /// Writes a histogram's buckets, sum and count for the current family.
+    pub fn histogram(&mut self, labels: &[(&str, &str)], histogram: &Histogram) {
+        match &mut self.output {
+            Output::Text(page) => page.histogram(labels, histogram),
+            Output::Protobuf(page) => page.histogram(labels, histogram),
+        }
+    }
+
+    /// Writes all metrics of a registry.
+    pub fn registry(&mut self, registry: &Registry) {
+        match &mut self.output {
+            Output::Text(page) => page.registry(registry),
+            Output::Protobuf(page) => page.registry(registry),
+        }
+    }
+
+    /// Returns the page.
+    pub fn finish(self) -> String {
+        match self.output {
+            Output::Text(page) => page.text,
+            // Only `render_protobuf` creates such an encoder, and it keeps the ownership.
+            Output::Protobuf(_) => String::new(),
+        }
+    }
+
+    /// Returns the page that `write` produces.
+    pub fn render(write: impl FnOnce(&mut Self)) -> String {
+        let mut encoder = Self::default();
+        write(&mut encoder);
+        encoder.finish()
+    }
+
+    /// Returns the page that `write` produces, in the protobuf format.
+    pub(crate) fn render_protobuf(write: impl FnOnce(&mut Self)) -> Vec<u8> {
+        let mut encoder = Self { output: Output::Protobuf(ProtobufEncoder::default()) };
+        write(&mut encoder);
+        match encoder.output {
+            Output::Protobuf(page) => page.finish(),
+            // `write` has replaced the encoder, and with it the page.
+            Output::Text(_) => Vec::new(),
+        }
+    }
+}
+
+impl Default for Output {
+    fn default() -> Self {
+        Self::Text(TextPage::default())
+    }
+}
+
+// The results of `write!` are ignored, because writing to a `String` cannot fail.
+impl TextPage {
+    fn family(&mut self, name: &'static str, kind: MetricType, help: &str) {
         let kind = match kind {
             MetricType::Counter => "counter",
             MetricType::Gauge => "gauge",
@@ -40,34 +129,7 @@ impl TextEncoder {
         self.family = name;
     }
 
-    /// Writes a family with a single unlabelled sample.
-    pub fn single(&mut self, name: &'static str, kind: MetricType, help: &str, value: impl Display) {
-        self.family(name, kind, help);
-        self.sample(&[], value);
-    }
-
-    /// Writes a sample of the current family.
-    pub fn sample(&mut self, labels: &[(&str, &str)], value: impl Display) {
-        if let Some(protobuf) = &mut self.protobuf {
-            return protobuf.sample(labels, &value, None);
-        }
-        self.line("", labels, &value);
-    }
-
-    /// Writes a sample of the current family with a timestamp, in milliseconds since the Unix epoch.
-    pub fn sample_at(&mut self, labels: &[(&str, &str)], value: impl Display, timestamp: i64) {
-        if let Some(protobuf) = &mut self.protobuf {
-            return protobuf.sample(labels, &value, Some(timestamp));
-        }
-        self.line("", labels, &format_args!("{value} {timestamp}"));
-    }
-
-    /// Writes a histogram's buckets, sum and count for the current family.
-    pub fn histogram(&mut self, labels: &[(&str, &str)], histogram: &Histogram) {
-        if let Some(protobuf) = &mut self.protobuf {
-            return protobuf.histogram(labels, histogram);
-        }
-
+    fn histogram(&mut self, labels: &[(&str, &str)], histogram: &Histogram) {
         // The count comes from the last bucket, so that the two agree although observations continue.
         let mut count = 0;
         for (bound, cumulative) in histogram.buckets() {
@@ -79,30 +141,8 @@ impl TextEncoder {
         self.line("_count", labels, &count);
     }
 
-    /// Returns the page.
-    pub fn finish(self) -> String {
-        self.text
-    }
-
-    /// Writes all metrics of a registry.
-    pub fn registry(&mut self, registry: &Registry) {
-        if let Some(protobuf) = &mut self.protobuf {
-            return protobuf.registry(registry);
-        }
+    fn registry(&mut self, registry: &Registry) {
         let _ = prometheus_text::encode(&mut self.text, registry);
-    }
-
-    /// Returns the page that `write` produces.
-    pub fn render(write: impl FnOnce(&mut Self)) -> String {
-        let mut encoder = Self::default();
-        write(&mut encoder);
-        encoder.finish()
-    }
-
-    pub(crate) fn render_protobuf(write: impl FnOnce(&mut Self)) -> Vec<u8> {
-        let mut encoder = Self { protobuf: Some(ProtobufEncoder::default()), ..Self::default() };
-        write(&mut encoder);
-        encoder.protobuf.unwrap_or_default().finish()
     }
 
     /// Writes one sample, whose name is the current family's with `suffix`.

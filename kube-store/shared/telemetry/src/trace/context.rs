@@ -12,11 +12,17 @@ const INVALID_VERSION: u128 = 0xff;
 /// The flag of a trace that the caller records.
 const SAMPLED: u128 = 0x01;
 
-/// The identity of a span, and the values that are passed on with it.
-#[derive(Debug, Clone, Default)]
+/// The identity of a span, and the trace that it belongs to.
+#[derive(Debug, Clone)]
 pub(crate) struct SpanContext {
-    pub(crate) trace_id: u128,
+    pub(crate) trace: TraceContext,
     pub(crate) span_id: u64,
+}
+
+/// The values that a span passes on to its children unchanged.
+#[derive(Debug, Clone)]
+pub(crate) struct TraceContext {
+    pub(crate) id: u128,
     pub(crate) is_sampled: bool,
     pub(crate) state: Option<HeaderValue>,
     pub(crate) baggage: Option<HeaderValue>,
@@ -41,23 +47,23 @@ impl SpanContext {
             return None;
         }
 
-        Some(Self {
-            trace_id,
-            span_id,
+        let trace = TraceContext {
+            id: trace_id,
             is_sampled: flags & SAMPLED != 0,
             state: bounded_header(headers, &TRACESTATE),
             baggage: bounded_header(headers, &BAGGAGE),
-        })
+        };
+        Some(Self { trace, span_id })
     }
 
     /// Writes this context, and removes any other.
     pub(crate) fn inject(&self, headers: &mut HeaderMap) {
-        let flags = if self.is_sampled { SAMPLED } else { 0 };
-        let parent = format!("00-{:032x}-{:016x}-{flags:02x}", self.trace_id, self.span_id);
+        let flags = if self.trace.is_sampled { SAMPLED } else { 0 };
+        let parent = format!("00-{:032x}-{:016x}-{flags:02x}", self.trace.id, self.span_id);
 
         replace_header(headers, TRACEPARENT, HeaderValue::try_from(parent).ok());
-        replace_header(headers, TRACESTATE, self.state.clone());
-        replace_header(headers, BAGGAGE, self.baggage.clone());
+        replace_header(headers, TRACESTATE, self.trace.state.clone());
+        replace_header(headers, BAGGAGE, self.trace.baggage.clone());
     }
 }
 

@@ -72,17 +72,20 @@ impl Exporter {
     /// Queues a span. The first one in the queue starts the task that empties it, so that an idle process has no timer.
     pub(crate) fn push(self: &Arc<Self>, span: Span) {
         let mut queue = self.queue.lock();
+        // A span ends in a destructor, which cannot wait for the collector, so a full queue loses the span.
         if queue.len() >= MAX_QUEUED {
             return;
         }
+        let is_first = queue.is_empty();
         queue.push(span);
-        let queued = queue.len();
+        let fills_batch = queue.len() == MAX_BATCH;
         drop(queue);
 
-        match queued {
-            1 => self.schedule_export(),
-            MAX_BATCH => self.batch_is_full.notify_one(),
-            _ => {}
+        if is_first {
+            self.schedule_export();
+        }
+        if fills_batch {
+            self.batch_is_full.notify_one();
         }
     }
 

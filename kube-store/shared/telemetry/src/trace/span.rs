@@ -126,24 +126,26 @@ impl Span {
         }
     }
 
-    /// Starts a span under `parent`, whose span ID is 0 for a new trace.
+    /// Starts a span under `parent`. A span without a parent is the root of a new trace.
     pub(crate) fn new(
         tracer: &Arc<TracerState>,
         name: &dyn Display,
         kind: SpanKind,
-        parent: SpanContext,
+        parent: Option<SpanContext>,
     ) -> Self {
+        let (trace, parent_id) = match parent {
+            Some(parent) => (parent.trace, Some(parent.span_id)),
+            None => (tracer.new_trace(), None),
+        };
         let span_id = tracer.new_span_id();
 
-        let record = if parent.is_sampled {
-            let trace_state = parent.state.as_ref().and_then(|state| state.to_str().ok()).unwrap_or_default();
-            let is_root = parent.span_id == 0;
-            let parent_span_id = if is_root { Vec::new() } else { parent.span_id.to_be_bytes().into() };
+        let record = if trace.is_sampled {
+            let trace_state = trace.state.as_ref().and_then(|state| state.to_str().ok()).unwrap_or_default();
             Some(Box::new(Mutex::new(otlp::Span {
-                trace_id: parent.trace_id.to_be_bytes().into(),
+                trace_id: trace.id.to_be_bytes().into(),
                 span_id: span_id.to_be_bytes().into(),
                 trace_state: truncated(&trace_state),
-                parent_span_id,
+                parent_span_id: parent_id.map_or_default(|id| id.to_be_bytes().to_vec()),
                 name: truncated(name),
                 kind: kind as i32,
                 start_time_unix_nano: tracer.unix_nanos(Instant::now()),
@@ -153,7 +155,7 @@ impl Span {
             None
         };
 
-        let context = SpanContext { span_id, ..parent };
+        let context = SpanContext { trace, span_id };
         Self(Some(Arc::new(ActiveSpan { tracer: Arc::clone(tracer), context, record })))
     }
 
@@ -161,7 +163,7 @@ impl Span {
     pub(crate) fn linked_to(self, other: &SpanContext) -> Self {
         self.update(|record, _| {
             record.links.push(Link {
-                trace_id: other.trace_id.to_be_bytes().into(),
+                trace_id: other.trace.id.to_be_bytes().into(),
                 span_id: other.span_id.to_be_bytes().into(),
             });
         });
@@ -171,7 +173,7 @@ impl Span {
     fn child_of_kind(name: &dyn Display, kind: SpanKind) -> Self {
         match Self::current() {
             Self(Some(parent)) if parent.record.is_some() => {
-                Self::new(&parent.tracer, name, kind, parent.context.clone())
+                Self::new(&parent.tracer, name, kind, Some(parent.context.clone()))
             }
             // A span that records nothing can stand in for its children, which saves their allocation.
             unrecorded => unrecorded,

@@ -77,18 +77,18 @@ impl Tracer {
     /// Starts a new trace.
     pub fn start(&self, name: impl Display) -> Span {
         let Some(state) = &self.0 else { return Span::default() };
-        Span::new(state, &name, SpanKind::Internal, state.new_trace())
+        Span::new(state, &name, SpanKind::Internal, None)
     }
 
     /// Starts the span of a received HTTP request.
     pub fn start_server(&self, name: impl Display, request: &Parts, caller: Caller) -> Span {
         let Some(state) = &self.0 else { return Span::default() };
         let span = match (SpanContext::extract(&request.headers), caller) {
-            (Some(parent), Caller::Trusted) => Span::new(state, &name, SpanKind::Server, parent),
+            (Some(parent), Caller::Trusted) => Span::new(state, &name, SpanKind::Server, Some(parent)),
             (Some(parent), Caller::Untrusted) => {
-                Span::new(state, &name, SpanKind::Server, state.new_trace()).linked_to(&parent)
+                Span::new(state, &name, SpanKind::Server, None).linked_to(&parent)
             }
-            (None, _) => Span::new(state, &name, SpanKind::Server, state.new_trace()),
+            (None, _) => Span::new(state, &name, SpanKind::Server, None),
         };
         if !span.is_recording() {
             return span;

@@ -6,7 +6,7 @@ use kube_shared_base::Clock;
 use parking_lot::Mutex;
 
 use crate::trace::config::ALWAYS;
-use crate::trace::context::SpanContext;
+use crate::trace::context::TraceContext;
 use crate::trace::exporter::Exporter;
 
 #[derive(Debug)]
@@ -18,13 +18,13 @@ pub(crate) struct TracerState {
 }
 
 impl TracerState {
-    /// Returns the context of a trace that has no span yet.
-    pub(crate) fn new_trace(&self) -> SpanContext {
+    /// Chooses the ID of a new trace, and decides whether it is recorded.
+    pub(crate) fn new_trace(&self) -> TraceContext {
         let mut rng = self.rng.lock();
         // An ID of zero is invalid, for traces as for spans.
-        let trace_id = rng.u128(1..);
+        let id = rng.u128(1..);
         let is_sampled = rng.i32(0..ALWAYS) < self.sampling_rate;
-        SpanContext { trace_id, is_sampled, ..SpanContext::default() }
+        TraceContext { id, is_sampled, state: None, baggage: None }
     }
 
     pub(crate) fn new_span_id(&self) -> u64 {

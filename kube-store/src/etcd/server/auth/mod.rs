@@ -141,25 +141,29 @@ impl AuthStore {
         certified: &ClientIdentity,
     ) -> Result<AuthenticatedCaller, Status> {
         let model = self.model().await?;
-        let mut user = None;
-        let mut token_revision = None;
-        if model.enabled
-            && let Some(token) = metadata.get("token").or_else(|| metadata.get("authorization"))
-        {
-            let token = token.to_str().map_err(|_| auth_errors::invalid_token())?;
-            if let Some(jwt) = &self.config.jwt {
-                let claims =
-                    jwt.verify(token, self.now().unix_seconds()).ok_or_else(auth_errors::invalid_token)?;
-                user = Some(claims.user);
-                token_revision = Some(claims.revision);
-            } else {
-                let name = self.tokens.lock().authenticate(&model, token, self.now());
-                user = Some(name.ok_or_else(auth_errors::invalid_token)?);
-            }
-        } else if model.enabled && self.config.trusts_certificates {
-            user = certified.name().map(str::to_owned);
+        if !model.enabled {
+            return Ok(AuthenticatedCaller { model, user: None, token_revision: None });
         }
-        Ok(AuthenticatedCaller { model, user, token_revision })
+
+        if let Some(token) = metadata.get("token").or_else(|| metadata.get("authorization")) {
+            let token = token.to_str().map_err(|_| auth_errors::invalid_token())?;
+            return self.token_caller(model, token).ok_or_else(auth_errors::invalid_token);
+        }
+
+        let user = if self.config.trusts_certificates { certified.name().map(str::to_owned) } else { None };
+        Ok(AuthenticatedCaller { model, user, token_revision: None })
+    }
+
+    /// Returns the caller that presents `token`, or `None` if it is invalid or has expired.
+    fn token_caller(&self, model: Arc<AuthState>, token: &str) -> Option<AuthenticatedCaller> {
+        if let Some(jwt) = &self.config.jwt {
+            let claims = jwt.verify(token, self.now().unix_seconds())?;
+            let token_revision = Some(claims.revision);
+            return Some(AuthenticatedCaller { model, user: Some(claims.user), token_revision });
+        }
+
+        let user = self.tokens.lock().authenticate(&model, token, self.now())?;
+        Some(AuthenticatedCaller { model, user: Some(user), token_revision: None })
     }
 
     /// Authorizes a request. Attaching a key to a lease, or revoking one, requires write access to all keys
@@ -358,13 +362,14 @@ impl StreamCredentials {
         &self,
         original: &AuthenticatedCaller,
     ) -> Result<AuthenticatedCaller, Status> {
-        let AuthenticatedCaller { user, token_revision: token_revision @ Some(_), .. } = original else {
+        let has_jwt = original.token_revision.is_some();
+        if !has_jwt {
             return self.caller().await;
-        };
+        }
         Ok(AuthenticatedCaller {
             model: self.auth.model().await?,
-            user: user.clone(),
-            token_revision: *token_revision,
+            user: original.user.clone(),
+            token_revision: original.token_revision,
         })
     }
 

@@ -10,6 +10,7 @@ use super::{
 
 /// The freelist follows the two meta pages.
 const FREELIST_PAGE_ID: u64 = 2;
+const FIRST_TREE_PAGE_ID: u64 = FREELIST_PAGE_ID + 1;
 const PAGE_SIZE: usize = 4096;
 /// The size up to which a leaf is filled, with overflow pages. Values are often about as large as a page, so leaves of
 /// one page would be up to half padding.
@@ -21,14 +22,23 @@ pub(in crate::etcd::server) struct BoltWriter<W> {
     out: W,
     /// The ID of the next page to write.
     next_page_id: u64,
-    buckets: Vec<(Vec<u8>, u64)>,
+    /// The root page of each finished bucket, under the bucket's name.
+    buckets: Vec<PageRef>,
 }
 
-/// A bucket being written: its current page, and the first key and ID of each finished page.
+/// A bucket being written.
 #[derive(Debug, Default)]
 pub(in crate::etcd::server) struct BucketBuilder {
     page: PageBuilder,
-    children: Vec<(Vec<u8>, u64)>,
+    /// The finished pages of the tree's current level, each under its first key.
+    children: Vec<PageRef>,
+}
+
+/// A written page, with the key under which its parent refers to it.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct PageRef {
+    key: Vec<u8>,
+    id: u64,
 }
 
 /// The elements of a page that is being filled.
@@ -40,24 +50,26 @@ struct PageBuilder {
 
 #[derive(Debug)]
 struct UnwrittenPageElement {
-    /// The flags of a leaf element, or the child page ID of a branch element.
-    flags_or_child: u64,
+    kind: ElementKind,
     key: Vec<u8>,
     value: Vec<u8>,
 }
 
+#[derive(Debug, Clone, Copy)]
+enum ElementKind {
+    Leaf { flags: u32 },
+    Branch { child_id: u64 },
+}
+
 impl PageBuilder {
+    /// Whether another element fits in `size` bytes. The first one always does, with overflow pages.
     fn fits(&self, key: &[u8], value: &[u8], size: usize) -> bool {
         self.elements.is_empty() || HEADER_LEN + self.bytes + HEADER_LEN + key.len() + value.len() <= size
     }
 
-    fn push(&mut self, link: u64, key: &[u8], value: &[u8]) {
+    fn push(&mut self, kind: ElementKind, key: &[u8], value: &[u8]) {
         self.bytes += HEADER_LEN + key.len() + value.len();
-        self.elements.push(UnwrittenPageElement {
-            flags_or_child: link,
-            key: key.to_vec(),
-            value: value.to_vec(),
-        });
+        self.elements.push(UnwrittenPageElement { kind, key: key.to_vec(), value: value.to_vec() });
     }
 
     fn encode(&self, id: u64, kind: u16) -> Vec<u8> {
@@ -72,15 +84,18 @@ impl PageBuilder {
         for (index, element) in self.elements.iter().enumerate() {
             let key_offset = (data_offset - HEADER_LEN * index) as u32;
             let key_len = element.key.len() as u32;
-            if kind == LEAF {
-                page.put_u32_le(element.flags_or_child as u32);
-                page.put_u32_le(key_offset);
-                page.put_u32_le(key_len);
-                page.put_u32_le(element.value.len() as u32);
-            } else {
-                page.put_u32_le(key_offset);
-                page.put_u32_le(key_len);
-                page.put_u64_le(element.flags_or_child);
+            match element.kind {
+                ElementKind::Leaf { flags } => {
+                    page.put_u32_le(flags);
+                    page.put_u32_le(key_offset);
+                    page.put_u32_le(key_len);
+                    page.put_u32_le(element.value.len() as u32);
+                }
+                ElementKind::Branch { child_id } => {
+                    page.put_u32_le(key_offset);
+                    page.put_u32_le(key_len);
+                    page.put_u64_le(child_id);
+                }
             }
             data_offset += element.key.len() + element.value.len();
         }
@@ -105,8 +120,8 @@ impl<W: Write + Seek> BoltWriter<W> {
     /// Starts writing a database to `out`.
     pub(in crate::etcd::server) fn new(mut out: W) -> io::Result<Self> {
         // Reserve the meta and freelist pages, which are written last.
-        out.write_all(&[0; 3 * PAGE_SIZE])?;
-        Ok(Self { out, next_page_id: 3, buckets: Vec::new() })
+        out.write_all(&[0; FIRST_TREE_PAGE_ID as usize * PAGE_SIZE])?;
+        Ok(Self { out, next_page_id: FIRST_TREE_PAGE_ID, buckets: Vec::new() })
     }
 
     /// Appends an entry to `bucket`. Its key must sort after all earlier keys.
@@ -119,7 +134,7 @@ impl<W: Write + Seek> BoltWriter<W> {
         if !bucket.page.fits(key, value, LEAF_SIZE) {
             self.finish_page(bucket, LEAF)?;
         }
-        bucket.page.push(0, key, value);
+        bucket.page.push(ElementKind::Leaf { flags: 0 }, key, value);
         Ok(())
     }
 
@@ -130,7 +145,7 @@ impl<W: Write + Seek> BoltWriter<W> {
         bucket: BucketBuilder,
     ) -> io::Result<()> {
         let root = self.finish_tree(bucket)?;
-        self.buckets.push((name.to_vec(), root));
+        self.buckets.push(PageRef { key: name.to_vec(), id: root });
         Ok(())
     }
 
@@ -138,12 +153,13 @@ impl<W: Write + Seek> BoltWriter<W> {
     pub(in crate::etcd::server) fn finish(mut self) -> io::Result<W> {
         self.buckets.sort();
         let mut buckets = BucketBuilder::default();
-        for (name, root) in std::mem::take(&mut self.buckets) {
+        for PageRef { key: name, id: root } in std::mem::take(&mut self.buckets) {
+            // A bucket's value is its root page and its sequence.
             let value = [root.to_le_bytes(), 0u64.to_le_bytes()].concat();
             if !buckets.page.fits(&name, &value, PAGE_SIZE) {
                 self.finish_page(&mut buckets, LEAF)?;
             }
-            buckets.page.push(IS_BUCKET.into(), &name, &value);
+            buckets.page.push(ElementKind::Leaf { flags: IS_BUCKET }, &name, &value);
         }
         let root = self.finish_tree(buckets)?;
 
@@ -165,7 +181,7 @@ impl<W: Write + Seek> BoltWriter<W> {
         let bytes = page.encode(self.next_page_id, kind);
         self.out.write_all(&bytes)?;
         let first = page.elements.into_iter().next().map(|element| element.key).unwrap_or_default();
-        bucket.children.push((first, self.next_page_id));
+        bucket.children.push(PageRef { key: first, id: self.next_page_id });
         self.next_page_id += (bytes.len() / PAGE_SIZE) as u64;
         Ok(())
     }
@@ -175,19 +191,20 @@ impl<W: Write + Seek> BoltWriter<W> {
         if !bucket.page.elements.is_empty() || bucket.children.is_empty() {
             self.finish_page(&mut bucket, LEAF)?;
         }
+
+        // Each round writes the branches above one level, until a level has only one page.
         loop {
-            match std::mem::take(&mut bucket.children).as_slice() {
-                [(_, root)] => return Ok(*root),
-                children => {
-                    for (key, id) in children {
-                        if !bucket.page.fits(key, &[], PAGE_SIZE) {
-                            self.finish_page(&mut bucket, BRANCH)?;
-                        }
-                        bucket.page.push(*id, key, &[]);
-                    }
+            let level = std::mem::take(&mut bucket.children);
+            if let [root] = level.as_slice() {
+                return Ok(root.id);
+            }
+            for child in &level {
+                if !bucket.page.fits(&child.key, &[], PAGE_SIZE) {
                     self.finish_page(&mut bucket, BRANCH)?;
                 }
+                bucket.page.push(ElementKind::Branch { child_id: child.id }, &child.key, &[]);
             }
+            self.finish_page(&mut bucket, BRANCH)?;
         }
     }
 }

@@ -23,7 +23,9 @@ enum JsonLexerState {
     Whitespace,
     /// In a top-level value other than an object or array, which ends at the next whitespace.
     Scalar,
+    /// In an object or array, outside its strings.
     Object,
+    /// In a string inside an object or array.
     Quoted,
     /// After a backslash in a string.
     Escape,
@@ -78,30 +80,39 @@ impl JsonSplitter {
 
     /// Consumes one byte and returns whether it ends a value.
     fn step(&mut self, byte: u8) -> bool {
-        let before = self.state;
-        self.state = match (before, byte) {
-            (JsonLexerState::Whitespace | JsonLexerState::Scalar, b' ' | b'\t' | b'\n' | b'\r') => {
-                JsonLexerState::Whitespace
+        let was_in_value = self.state != JsonLexerState::Whitespace;
+        let is_whitespace = matches!(byte, b' ' | b'\t' | b'\n' | b'\r');
+
+        self.state = match self.state {
+            JsonLexerState::Whitespace if matches!(byte, b'{' | b'[') => self.step_in_object(byte),
+            JsonLexerState::Whitespace | JsonLexerState::Scalar => {
+                if is_whitespace {
+                    JsonLexerState::Whitespace
+                } else {
+                    JsonLexerState::Scalar
+                }
             }
-            (JsonLexerState::Whitespace, b'{' | b'[') | (JsonLexerState::Quoted, b'"') => {
-                JsonLexerState::Object
-            }
-            (JsonLexerState::Whitespace, _) => JsonLexerState::Scalar,
-            (JsonLexerState::Object, b'"') | (JsonLexerState::Escape, _) => JsonLexerState::Quoted,
-            (JsonLexerState::Quoted, b'\\') => JsonLexerState::Escape,
-            (same, _) => same,
+            JsonLexerState::Object => self.step_in_object(byte),
+            JsonLexerState::Quoted => match byte {
+                b'"' => JsonLexerState::Object,
+                b'\\' => JsonLexerState::Escape,
+                _ => JsonLexerState::Quoted,
+            },
+            JsonLexerState::Escape => JsonLexerState::Quoted,
         };
-        if before == JsonLexerState::Whitespace || before == JsonLexerState::Object {
-            match byte {
-                b'{' | b'[' => self.depth += 1,
-                b'}' | b']' => self.depth = self.depth.saturating_sub(1),
-                _ => {}
-            }
+        was_in_value && self.state == JsonLexerState::Whitespace
+    }
+
+    /// Consumes a byte of an object or array, outside its strings. Brackets are only counted, because the parser
+    /// rejects those that do not match.
+    fn step_in_object(&mut self, byte: u8) -> JsonLexerState {
+        match byte {
+            b'"' => return JsonLexerState::Quoted,
+            b'{' | b'[' => self.depth += 1,
+            b'}' | b']' => self.depth = self.depth.saturating_sub(1),
+            _ => {}
         }
-        if self.state == JsonLexerState::Object && self.depth == 0 {
-            self.state = JsonLexerState::Whitespace;
-        }
-        before != JsonLexerState::Whitespace && self.state == JsonLexerState::Whitespace
+        if self.depth == 0 { JsonLexerState::Whitespace } else { JsonLexerState::Object }
     }
 }
 

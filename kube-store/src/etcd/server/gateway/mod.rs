@@ -46,15 +46,15 @@ pub(super) async fn respond(
     request: http::Request<Body>,
 ) -> HttpResponse {
     let Some(method) = routes::find(request.uri().path()) else {
-        return http_endpoints::plain(404, "Not Found\n");
+        return http_endpoints::plain(http::StatusCode::NOT_FOUND, "Not Found\n");
     };
     if request.method() != http::Method::POST {
-        return http_endpoints::plain(405, "Method Not Allowed\n");
+        return http_endpoints::plain(http::StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
     }
     match has_ignored_common_name(&server, &client_identity).await {
         Ok(false) => GatewayCall::new(server, services, method, request).respond().await,
         Ok(true) => http_endpoints::plain(
-            400,
+            http::StatusCode::BAD_REQUEST,
             "CommonName of client sending a request against gateway will be ignored and not used as expected\n",
         ),
         Err(status) => responses::error_response(&status),

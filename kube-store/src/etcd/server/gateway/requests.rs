@@ -71,8 +71,16 @@ impl JsonRequestDecoder {
 
     fn into_stream(self) -> impl Stream<Item = Bytes> + Send {
         stream::unfold(self, |mut requests| async {
-            let request = requests.next_request().await.ok().flatten()?;
-            Some((request, requests))
+            match requests.next_request().await {
+                Ok(Some(request)) => Some((request, requests)),
+                Ok(None) => None,
+                Err(status) => {
+                    // The message is left out, because it may quote the request.
+                    let code = status.code();
+                    tracing::debug!(?code, "failed to read a gateway request, ending the request stream");
+                    None
+                }
+            }
         })
     }
 

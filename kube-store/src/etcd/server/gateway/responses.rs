@@ -38,12 +38,12 @@ pub(super) fn error_response(status: &Status) -> HttpResponse {
     quote(status.message(), &mut message);
     let code = status.code() as i32;
     let text = format!("{{\"error\":{message},\"code\":{code},\"message\":{message}}}");
-    http_endpoints::json(http_status(status.code()).as_u16(), text)
+    http_endpoints::json(http_status(status.code()), text)
 }
 
 /// Builds the response of a unary call.
 pub(super) fn unary_response(text: String) -> HttpResponse {
-    with_grpc_content_type(http_endpoints::json(200, text))
+    with_grpc_content_type(http_endpoints::json(StatusCode::OK, text))
 }
 
 /// Builds the response of a streaming call. The first item determines the HTTP status.
@@ -57,7 +57,7 @@ pub(super) fn streaming_response(
     };
     let lines =
         stream::iter(first).chain(rest).map(|item| Ok::<_, Status>(Frame::data(encode_stream_item(item))));
-    let mut response = http_endpoints::json(status.as_u16(), String::new());
+    let mut response = http_endpoints::json(status, String::new());
     *response.body_mut() = Body::new(StreamBody::new(lines));
     with_grpc_content_type(response)
 }

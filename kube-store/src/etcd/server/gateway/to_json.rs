@@ -32,14 +32,22 @@ pub(super) fn write(message: &Message, mut wire: Bytes, out: &mut String) -> Res
             }
         }
     }
-    let mut separator = '{';
-    for (field, text) in message.0.iter().zip(&texts).filter(|(_, text)| !text.is_empty()) {
-        let after = if field.repeated { "]" } else { "" };
+
+    // No JSON value is empty, so a field without text was absent.
+    let present = message.0.iter().zip(&texts).filter(|(_, text)| !text.is_empty());
+    out.push('{');
+    for (index, (field, text)) in present.enumerate() {
+        if index > 0 {
+            out.push(',');
+        }
         // Writing to a `String` cannot fail.
-        let _ = write!(out, "{separator}\"{}\":{text}{after}", field.name);
-        separator = ',';
+        let _ = write!(out, "\"{}\":{text}", field.name);
+        // The array was left open for further elements.
+        if field.repeated {
+            out.push(']');
+        }
     }
-    out.push_str(if separator == '{' { "{}" } else { "}" });
+    out.push('}');
     Ok(())
 }
 

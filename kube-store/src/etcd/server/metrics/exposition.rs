@@ -31,12 +31,12 @@ impl EtcdServer {
         let status = self.store.status().await.unwrap_or_default();
         let view = self.group.raft_view(status.revision);
         let member_id = self.group.header_fields().member;
-        let has_leader = status.failure.is_none() && view.leader != 0;
+        let has_leader = status.failure.is_none() && view.leader.is_some();
         let quota = self.quota(&status);
         let auth = self.auth.revision().await.unwrap_or(0);
         for (kind, name, value) in [
             (Gauge, "etcd_server_has_leader", u64::from(has_leader)),
-            (Gauge, "etcd_server_is_leader", u64::from(has_leader && view.leader == member_id)),
+            (Gauge, "etcd_server_is_leader", u64::from(has_leader && view.leader == Some(member_id))),
             (Gauge, "etcd_server_is_learner", u64::from(view.is_learner)),
             (Gauge, "etcd_server_proposals_committed_total", view.committed),
             (Gauge, "etcd_server_proposals_applied_total", view.applied),
