@@ -284,7 +284,8 @@ impl LogRecoveryState {
             )));
         }
 
-        // A corrupt frame also makes the log end early, and `check_tail` names that cause more precisely.
+        // The verdict on the head waits: a corrupt frame also makes the log end early, and `check_tail` names that
+        // cause more precisely. A log that has lost data is left unchanged.
         let reaches_head = check_head(head, run, mark.sequence);
         let repairs = self.mode == RecoveryMode::Open && reaches_head.is_ok();
         for segment in run.iter().copied().filter(|segment| *segment >= current) {
