@@ -13,11 +13,14 @@ use crate::{
 fn key_and_range_end(range: &KeyRange) -> (bytes::Bytes, bytes::Bytes) {
     /// A single zero byte, etcd's marker for both the smallest key and an open end.
     const ZERO: bytes::Bytes = bytes::Bytes::from_static(&[0]);
+    const ONE: bytes::Bytes = bytes::Bytes::from_static(&[1]);
+
     let start = range.start();
     let start_or_zero = if start.is_empty() { ZERO } else { start.clone() };
     match range {
         KeyRange::Key(_) => (start, bytes::Bytes::new()),
-        KeyRange::Range(_, end) if end.is_empty() => (ZERO, ZERO.clone()),
+        // No key is below these ends, but etcd would read them as a single key and as an open end.
+        KeyRange::Range(_, end) if end.is_empty() || *end == ZERO => (ONE, ONE),
         _ => (start_or_zero, range.end().unwrap_or(ZERO)),
     }
 }

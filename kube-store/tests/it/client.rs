@@ -10,8 +10,8 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use kube_store::{
-    Error, EtcdConfig, EtcdServer, EtcdStore, InvalidRequest, Member, MemoryStore, Store, StoreExt,
-    WatchRequest,
+    DeleteRequest, Error, EtcdConfig, EtcdServer, EtcdStore, InvalidRequest, KeyRange, Member, MemoryStore,
+    Store, StoreExt, WatchRequest,
 };
 use test_support::require_programs;
 use tokio::net::TcpListener;
@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::http_and_tls::{TlsIdentity, config, identity};
-use crate::instrumented_store::{InstrumentedStore, STUCK_KEY, serve};
+use crate::instrumented_store::{InstrumentedStore, STUCK_KEY, connect, serve};
 use crate::real_etcd::{free_urls, scratch};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -266,4 +266,16 @@ async fn etcd_client_reads_go_on_after_stuck_reads_are_cancelled() {
 
     let read = with_timeout(store.get("a")).await;
     assert_eq!(read.unwrap().unwrap().value, "1");
+}
+
+#[tokio::test]
+async fn delete_of_a_range_that_ends_before_all_keys_deletes_nothing() {
+    let address = serve(Arc::new(MemoryStore::new())).await;
+    let store = EtcdStore::with_channel(connect(&address).await);
+    store.put("b", "kept").await.unwrap();
+
+    for (start, end) in [("", ""), ("a", ""), ("", "\0"), ("a", "\0")] {
+        let delete = DeleteRequest::new(KeyRange::Range(start.into(), end.into()));
+        assert_eq!(store.delete_with(delete).await.unwrap().deleted, 0, "{start:?}..{end:?}");
+    }
 }

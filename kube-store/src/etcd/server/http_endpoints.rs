@@ -166,7 +166,7 @@ async fn health(server: &EtcdServer, query: &HealthQueryParams) -> HttpResponse 
         check_linearizable_read(server).await
     };
     if let Err(error) = read {
-        return unhealthy(server, &format!("RANGE ERROR:{}", error.to_string().escape_default()));
+        return unhealthy(server, &format!("RANGE ERROR:{error}"));
     }
 
     server.metrics.healthy.add(1);
@@ -176,7 +176,8 @@ async fn health(server: &EtcdServer, query: &HealthQueryParams) -> HttpResponse 
 /// Counts a failed `/health` request and builds its response.
 fn unhealthy(server: &EtcdServer, reason: &str) -> HttpResponse {
     server.metrics.unhealthy.add(1);
-    json(StatusCode::SERVICE_UNAVAILABLE, format!(r#"{{"health":"false","reason":"{reason}"}}"#))
+    let body = serde_json::json!({"health": "false", "reason": reason});
+    json(StatusCode::SERVICE_UNAVAILABLE, body.to_string())
 }
 
 impl HealthCheck {
