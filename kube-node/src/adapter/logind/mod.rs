@@ -81,7 +81,7 @@ impl ShutdownSource for Logind {
         // Subscribe before taking the inhibitor lock, so that no shutdown waits on the lock unnoticed.
         let signals = logind.receive_signal("PrepareForShutdown").await.map_err(unavailable)?;
         let lock = Some(inhibit(&logind).await?);
-        let watch = ShutdownWatch { logind, signals, lock };
+        let watch = ShutdownWatch { logind, signals, lock, must_resubscribe: false };
         Ok(futures::stream::unfold(watch, ShutdownWatch::next).boxed())
     }
 }
@@ -164,10 +164,16 @@ struct ShutdownWatch {
     signals: SignalStream<'static>,
     /// The inhibitor lock. It is handed to the kubelet when a shutdown begins.
     lock: Option<OwnedFd>,
+    /// Set if the lock could not be renewed. The stream then ends, so that the kubelet subscribes again.
+    must_resubscribe: bool,
 }
 
 impl ShutdownWatch {
     async fn next(mut self) -> Option<(ShutdownEvent, Self)> {
+        if self.must_resubscribe {
+            return None;
+        }
+
         loop {
             // The signal's argument is true when a shutdown begins, and false when it is cancelled.
             let signal = self.signals.next().await?;
@@ -177,13 +183,13 @@ impl ShutdownWatch {
                     return Some((ShutdownEvent::Begins(hold), self));
                 }
                 Ok(false) => {
-                    // The next shutdown can only be delayed with a new inhibitor lock. If taking the lock
-                    // fails, end the stream so that the kubelet subscribes to logind again.
+                    // The next shutdown can only be delayed with a new inhibitor lock. The kubelet must learn
+                    // of the cancellation either way, or its pods would stay stopped.
                     match inhibit(&self.logind).await {
                         Ok(lock) => self.lock = Some(lock),
                         Err(error) => {
                             tracing::debug!(%error, "failed to renew the inhibitor lock, subscribing again");
-                            return None;
+                            self.must_resubscribe = true;
                         }
                     }
                     return Some((ShutdownEvent::CalledOff, self));
