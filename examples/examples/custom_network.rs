@@ -100,22 +100,27 @@ impl NetworkPlugin for OfflineNetwork {
     }
 }
 
-/// Starts a process in a new network namespace, and returns it with the namespace's path. Returns `None`
-/// without the required privilege.
-async fn new_netns() -> Option<(Child, String)> {
+/// Starts a process in a new network namespace, and returns it with the namespace's path.
+async fn new_netns() -> Result<(Child, String), Box<dyn std::error::Error>> {
     let mut command = Command::new("unshare");
     command.args(["--net", "sh", "-c", "echo; exec cat"]).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut child = command.spawn().ok()?;
-    child.stdout.as_mut()?.read_u8().await.ok()?;
-    let path = format!("/proc/{}/ns/net", child.id()?);
-    Some((child, path))
+    let mut child = command.spawn().map_err(Error::io("run unshare"))?;
+
+    // The shell prints a line once it is in the namespace. Without the privilege, `unshare` exits before that.
+    let stdout = child.stdout.as_mut().expect("the output is piped");
+    if stdout.read(&mut [0]).await? == 0 {
+        return Err("network namespaces need root".into());
+    }
+
+    let pid = child.id().expect("the child has not been waited for");
+    Ok((child, format!("/proc/{pid}/ns/net")))
 }
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // Each namespace lasts only as long as its process.
-    let (_first, one) = new_netns().await.ok_or("network namespaces need root")?;
-    let (_second, two) = new_netns().await.ok_or("network namespaces need root")?;
+    let (_first, one) = new_netns().await?;
+    let (_second, two) = new_netns().await?;
 
     network_checks().run(&NetworkHarness::new(Arc::new(OfflineNetwork::default()), [one, two])).await;
     println!("the offline network passes the contract suite");

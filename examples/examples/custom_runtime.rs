@@ -53,6 +53,12 @@ exec 4>&1
 "#;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const RECORDS_FILE: &str = "pods.json";
+/// The exit code of a container whose process could not be started.
+const START_ERROR_CODE: i32 = 128;
+/// The exit code of a container whose supervisor ended without recording one.
+const UNKNOWN_EXIT_CODE: i32 = 255;
+/// The permission bits that let the owner, the group or others execute a file.
+const EXECUTE_BITS: u32 = 0o111;
 
 struct ProcessRuntime {
     dir: PathBuf,
@@ -120,7 +126,8 @@ impl Runtime for ProcessRuntime {
         sandbox.state = SandboxState::NotReady;
 
         let ips = std::mem::take(&mut sandbox.ips);
-        let _gone_after_reboot = self.change_routes("delete", &ips).await;
+        // This fails after a reboot, which has removed the routes already.
+        let _ = self.change_routes("delete", &ips).await;
         self.save(&records)?;
         drop(records);
 
@@ -192,9 +199,10 @@ impl Runtime for ProcessRuntime {
         container.status.started_at = Some(Timestamp::now());
         if let Err(error) = &started {
             container.status.message = error.to_string();
-            mark_exited(&mut container.status, 128, Reason::StartError);
+            mark_exited(&mut container.status, START_ERROR_CODE, Reason::StartError);
         }
-        self.save(&records).and(started)
+        self.save(&records)?;
+        started
     }
 
     async fn stop_container(&self, id: &ContainerId, grace: Duration, _signal: Option<&str>) -> Result<()> {
@@ -204,7 +212,8 @@ impl Runtime for ProcessRuntime {
 
         let process = self.process(id);
         if !grace.is_zero() {
-            let _timed_out = timeout(grace, process.signal_and_wait(Signal::TERM)).await;
+            // A process that outlasts the grace period is killed below.
+            let _ = timeout(grace, process.signal_and_wait(Signal::TERM)).await;
         }
         process.signal_and_wait(Signal::KILL).await;
         Ok(())
@@ -214,8 +223,10 @@ impl Runtime for ProcessRuntime {
         self.stop_container(id, Duration::ZERO, None).await?;
 
         let mut records = self.records.lock().await;
-        if records.containers.extract_if(.., |one| one.status.id == *id).count() > 0 {
-            let _never_started = fs::remove_dir_all(self.process(id).dir);
+        if let Some(index) = records.containers.iter().position(|one| one.status.id == *id) {
+            records.containers.remove(index);
+            // A container that was never started has no directory.
+            let _ = fs::remove_dir_all(self.process(id).dir);
         }
         self.save(&records)
     }
@@ -226,7 +237,7 @@ impl Runtime for ProcessRuntime {
         for Container { status, .. } in &mut records.containers {
             let process = self.process(&status.id);
             if status.state == State::Running && !process.is_running() {
-                let code = process.read_number("code").unwrap_or(255);
+                let code = process.read_number("code").unwrap_or(UNKNOWN_EXIT_CODE);
                 mark_exited(status, code, if code == 0 { Reason::Completed } else { Reason::Error });
                 has_changed = true;
             }
@@ -358,7 +369,7 @@ fn is_executable(program: &str) -> bool {
     // Joining an absolute path yields that path.
     env::split_paths(&env::var_os("PATH").unwrap_or_default())
         .filter_map(|dir| dir.join(program).metadata().ok())
-        .any(|file| file.permissions().mode() & 0o111 != 0)
+        .any(|file| file.permissions().mode() & EXECUTE_BITS != 0)
 }
 
 fn open_log(path: &Path) -> io::Result<Stdio> {

@@ -36,7 +36,9 @@ fn main() -> Result<(), Failure> {
 fn explanations(flags: &WhyPendingFlags, cluster: &Simulation) -> Result<Vec<String>, Failure> {
     let mut larger = None;
     if let Some(like) = &flags.add_node_like {
-        larger.insert(cluster.fork()).add_node_like(like, "one-more")?;
+        let mut fork = cluster.fork();
+        fork.add_node_like(like, "one-more")?;
+        larger = Some(fork);
     }
 
     let selected =
@@ -65,8 +67,11 @@ fn explain(cluster: &Simulation, larger: Option<&Simulation>, pod: &PodInfo) -> 
         lines.push(format!("  would run on {node} once {} are evicted", preemption.victims.join(", ")));
     }
 
-    let with_node = larger.and_then(|larger| larger.explain(pod));
-    lines.extend(with_node.map(|decision| format!("  with one more node: {}", decision.message())));
+    if let Some(larger) = larger
+        && let Some(decision) = larger.explain(pod)
+    {
+        lines.push(format!("  with one more node: {}", decision.message()));
+    }
     lines
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use http::{Request, Response};
+use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Empty, Limited};
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use crate::diagnosis::kind::{Kind, POD};
 use crate::diagnosis::probe::Outcome;
-use crate::diagnosis::{LogQuery, Observed, Page, ProbeQuery, Query};
+use crate::diagnosis::{Extent, LogQuery, Observed, Page, ProbeQuery, Query};
 use crate::error::{ConsoleError, Result, invalid};
 use crate::ingress_client;
 use crate::target::{JSON, ResourceRef, fetch, memory_size, take_items};
@@ -102,27 +102,33 @@ async fn answer_all<Q: Clone, F: Future>(
 /// Returns `None` if the objects cannot be read. The cause is dropped, since a diagnosis goes on without them
 /// whatever it is.
 async fn read_objects(client: &Client, query: Query) -> Option<Page> {
-    let named = resource(query.kind).named(&query.namespace, &query.name);
-    let target = ResourceRef { labels: query.labels, fields: query.fields, ..named };
+    try_read_objects(client, query).await.ok()
+}
 
-    if query.is_sample {
-        let request = target.request("", &[("limit", "1")]).ok()?;
-        let list = fetch(client, request).await.ok()?;
-        return Some(Page { objects: take_items(list), is_truncated: false });
+async fn try_read_objects(client: &Client, query: Query) -> Result<Page> {
+    let Query { kind, namespace, extent, labels, fields } = query;
+    let collection = ResourceRef { namespace, labels, fields, ..resource(kind) };
+
+    match extent {
+        Extent::FirstPage => {
+            let page = collection.page(client, JSON, None).await?;
+            Ok(Page { objects: take_items(page.list), is_truncated: page.next.is_some() })
+        }
+        Extent::FirstObject => {
+            let request = collection.request("", &[("limit", "1")])?;
+            let list = fetch(client, request).await?;
+            Ok(Page { objects: take_items(list), is_truncated: false })
+        }
+        Extent::Named(name) => {
+            let target = ResourceRef { name, ..collection };
+            let objects = match target.get::<Value>(client).await {
+                Ok(object) => vec![object],
+                Err(ConsoleError::Rejected { code: StatusCode::NOT_FOUND, .. }) => Vec::new(),
+                Err(error) => return Err(error),
+            };
+            Ok(Page { objects, is_truncated: false })
+        }
     }
-
-    // The first page of a list is enough to find a cause.
-    if query.name.is_empty() {
-        let page = target.page(client, JSON, None).await.ok()?;
-        return Some(Page { objects: take_items(page.list), is_truncated: page.next.is_some() });
-    }
-
-    let objects = match target.get::<Value>(client).await {
-        Ok(object) => vec![object],
-        Err(ConsoleError::Rejected { code: 404, .. }) => Vec::new(),
-        Err(_) => return None,
-    };
-    Some(Page { objects, is_truncated: false })
 }
 
 /// Returns `None` if the log cannot be read in time. A finding then only lacks its quotation.
@@ -163,9 +169,9 @@ async fn get_root(client: &Client, query: ProbeQuery) -> Result<Outcome> {
 
     // Only the body of an error matters, since it tells whether the pod or the API server has answered.
     let response = send_once(client, request).await?;
-    let code = response.status().as_u16();
-    let body = if code < 400 { Bytes::new() } else { read_body(response).await };
-    Ok(Outcome::of_response(code, &body))
+    let status = response.status();
+    let body = if status < StatusCode::BAD_REQUEST { Bytes::new() } else { read_body(response).await };
+    Ok(Outcome::of_response(status.as_u16(), &body))
 }
 
 /// Sends a request without the client's retries, which would repeat a refused connection (a 503) for minutes.

@@ -1,10 +1,16 @@
 //! The console's API errors and their HTTP status codes.
 
+use std::ops::Range;
+
 use http::StatusCode;
+use tower::BoxError;
 
 pub(crate) type Result<T, E = ConsoleError> = std::result::Result<T, E>;
 
-/// A failed request of the page. The strings are the response itself, which the page shows to the user.
+/// The client errors that a retry would get again.
+const FINAL_STATUSES: Range<StatusCode> = StatusCode::BAD_REQUEST..StatusCode::TOO_MANY_REQUESTS;
+
+/// A failed request of the page. Its text is the whole response, which the page shows to the user.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConsoleError {
     #[error("the token is missing or wrong: open the link that the console printed")]
@@ -15,16 +21,35 @@ pub(crate) enum ConsoleError {
     /// The console has no such route, or it is not enabled.
     #[error("not found")]
     NotFound,
-    #[error("{0}")]
-    Invalid(String),
+    /// A request is invalid, or an object cannot be decoded or encoded.
+    #[error(transparent)]
+    Invalid(BoxError),
     /// The API server rejected the request, and a retry would fail the same way.
     #[error("{message}")]
-    Rejected { code: u16, message: String },
+    Rejected { code: StatusCode, message: String },
     /// A retry may succeed.
     #[error("the API server is unavailable: {0}")]
-    Unavailable(String),
+    Unavailable(UpstreamError),
     #[error("the API server's response is larger than the limit of {} MiB", .limit >> 20)]
     TooLarge { limit: u64 },
+}
+
+/// The reason why the API server gave no usable answer.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum UpstreamError {
+    #[error("it does not accept the client's credentials: {message}")]
+    Unauthorized { message: String },
+    /// The server has failed or is overloaded, and says so in a `Status`.
+    #[error("{message}")]
+    Status { message: String },
+    /// The request could not be sent.
+    #[error("{}", root_cause(.0))]
+    Client(Box<kube::Error>),
+    /// The response could not be read.
+    #[error(transparent)]
+    Body(std::io::Error),
+    #[error("its answer is no JSON object")]
+    NotAnObject,
 }
 
 impl ConsoleError {
@@ -34,18 +59,18 @@ impl ConsoleError {
             Self::Forbidden(_) => StatusCode::FORBIDDEN,
             Self::NotFound => StatusCode::NOT_FOUND,
             Self::Invalid(_) => StatusCode::BAD_REQUEST,
-            Self::Rejected { code, .. } => StatusCode::from_u16(*code).unwrap_or(StatusCode::BAD_REQUEST),
+            Self::Rejected { code, .. } => *code,
             Self::Unavailable(_) | Self::TooLarge { .. } => StatusCode::BAD_GATEWAY,
         }
     }
 
     /// Converts an API server `Status` code and message to an error.
     pub(crate) fn from_status(code: u16, message: String) -> Self {
-        match code {
+        match StatusCode::from_u16(code) {
             // The console's own 401 means that its token is wrong, so this one cannot be passed on.
-            401 => Self::Unavailable(format!("it does not accept the client's credentials: {message}")),
-            400..429 => Self::Rejected { code, message },
-            _ => Self::Unavailable(message),
+            Ok(StatusCode::UNAUTHORIZED) => Self::Unavailable(UpstreamError::Unauthorized { message }),
+            Ok(code) if FINAL_STATUSES.contains(&code) => Self::Rejected { code, message },
+            _ => Self::Unavailable(UpstreamError::Status { message }),
         }
     }
 }
@@ -54,25 +79,27 @@ impl From<kube::Error> for ConsoleError {
     fn from(error: kube::Error) -> Self {
         match error {
             kube::Error::Api(status) => Self::from_status(status.code, status.message),
-            error => {
-                // The outer errors name the client's layers, and only the innermost says what happened.
-                let mut cause: &dyn std::error::Error = &error;
-                while let Some(source) = cause.source() {
-                    cause = source;
-                }
-                Self::Unavailable(cause.to_string())
-            }
+            error => Self::Unavailable(UpstreamError::Client(Box::new(error))),
         }
     }
 }
 
 impl From<std::io::Error> for ConsoleError {
     fn from(error: std::io::Error) -> Self {
-        Self::Unavailable(error.to_string())
+        Self::Unavailable(UpstreamError::Body(error))
     }
 }
 
-/// Returns a 400 error for a request, response or object that cannot be decoded or encoded.
-pub(crate) fn invalid(error: impl std::fmt::Display) -> ConsoleError {
-    ConsoleError::Invalid(error.to_string())
+/// Returns a 400 error, from a decoder's or an encoder's error or from a validation message.
+pub(crate) fn invalid(cause: impl Into<BoxError>) -> ConsoleError {
+    ConsoleError::Invalid(cause.into())
+}
+
+/// Returns the innermost error. The outer ones name the client's layers, and do not say what happened.
+fn root_cause(error: &kube::Error) -> &dyn std::error::Error {
+    let mut cause: &dyn std::error::Error = error;
+    while let Some(source) = cause.source() {
+        cause = source;
+    }
+    cause
 }

@@ -79,11 +79,7 @@ async fn get(
     };
 
     let location = response.headers().get(header::LOCATION).and_then(|value| value.to_str().ok());
-    Ok(Reply {
-        status: response.status().as_u16(),
-        location: location.unwrap_or_default().to_owned(),
-        certificate: None,
-    })
+    Ok(Reply { status: response.status().as_u16(), location: location.map(str::to_owned), certificate: None })
 }
 
 #[cfg(test)]
@@ -121,6 +117,6 @@ mod tests {
         let (head, reply) = tokio::join!(server, send(query));
         let reply = reply.unwrap();
         assert!(head.starts_with("GET /cart HTTP/1.1\r\nhost: shop.invalid\r\n"), "{head}");
-        assert_eq!((reply.status, reply.location), (302, location));
+        assert_eq!((reply.status, reply.location), (302, Some(location)));
     }
 }

@@ -8,7 +8,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use crate::error::{ConsoleError, Result, invalid};
+use crate::error::{ConsoleError, Result, UpstreamError, invalid};
 
 pub(crate) const JSON: &str = "application/json";
 pub(crate) const FIELD_MANAGER: &str = "kube-console";
@@ -188,7 +188,7 @@ pub(crate) async fn fetch(client: &Client, request: Request<Vec<u8>>) -> Result<
     {
         return Ok(object);
     }
-    Err(ConsoleError::Unavailable("its answer is no JSON object".into()))
+    Err(ConsoleError::Unavailable(UpstreamError::NotAnObject))
 }
 
 /// Sends a request and decodes the response.

@@ -2,11 +2,11 @@
 
 use std::borrow::Cow;
 
+use jiff::Timestamp;
 use k8s_openapi::NamespaceResourceScope;
 use kube::Resource;
 use kube::api::{ObjectMeta, TypeMeta};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 pub(crate) const CRD: &str = "
 apiVersion: apiextensions.k8s.io/v1
@@ -35,8 +35,30 @@ pub(crate) struct Database {
     types: TypeMeta,
     pub(crate) metadata: ObjectMeta,
     pub(crate) spec: DatabaseSpec,
-    #[serde(default)]
-    pub(crate) status: Value,
+    pub(crate) status: Option<DatabaseStatus>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct DatabaseStatus {
+    pub(crate) observed_generation: Option<i64>,
+    pub(crate) conditions: Vec<DatabaseCondition>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) last_reconciled: Option<Timestamp>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub(crate) struct DatabaseCondition {
+    #[serde(rename = "type")]
+    type_: String,
+    status: String,
+}
+
+impl DatabaseCondition {
+    pub(crate) fn ready(is_ready: bool) -> Self {
+        let status = if is_ready { "True" } else { "False" };
+        Self { type_: "Ready".into(), status: status.into() }
+    }
 }
 
 #[derive(Clone, Debug, Deserialize, Serialize)]

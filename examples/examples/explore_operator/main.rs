@@ -79,7 +79,7 @@ async fn scenario(cluster: &TestCluster) -> Result<(), Failure> {
 
 fn databases_have_volumes(state: &State) -> kube_cluster::Result<bool> {
     for database in state.list::<Database>()? {
-        let is_in_use = !database.status.is_null() && database.metadata.deletion_timestamp.is_none();
+        let is_in_use = database.status.is_some() && database.metadata.deletion_timestamp.is_none();
         if is_in_use && state.get::<PersistentVolumeClaim>(&database.name_any())?.is_none() {
             return Ok(false);
         }

@@ -8,9 +8,13 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use k8s_openapi::NamespaceResourceScope;
-use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret};
-use kube::api::{ListParams, Patch};
+use k8s_openapi::api::batch::v1::{Job, JobSpec};
+use k8s_openapi::api::core::v1::{
+    ConfigMap, Container, PersistentVolumeClaim, PersistentVolumeClaimSpec, Pod, PodSpec, PodTemplateSpec,
+    Secret, VolumeResourceRequirements,
+};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use kube::api::{ListParams, ObjectMeta, Patch};
 use kube::runtime::controller::{Action, Controller};
 use kube::runtime::finalizer::{Event, finalizer};
 use kube::runtime::wait::{Condition, conditions};
@@ -18,9 +22,9 @@ use kube::runtime::{WatchStreamExt, reflector, watcher};
 use kube::{Api, Client, Resource, ResourceExt, Result};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::database::Database;
+use crate::database::{Database, DatabaseCondition, DatabaseStatus};
 
 const RESYNC_PERIOD: Duration = Duration::from_secs(300);
 
@@ -106,18 +110,11 @@ impl<K> Kind for K where
 
 impl Context {
     async fn apply(&self, database: &Database) -> Result<()> {
-        let name = database.name_any();
-        let secret = json!({"metadata": metadata(database, &name), "stringData": {"password": fastrand::u64(..).to_string()}});
-        let is_new = self.ensure::<Secret>(secret).await?;
+        let is_new = self.ensure(new_secret(database)).await?;
         if is_new || self.bug != Some(Bug::NonAtomicSetup) {
-            self.ensure::<ConfigMap>(
-                json!({"metadata": metadata(database, &name), "data": {"port": "5432"}}),
-            )
-            .await?;
+            self.ensure(new_config_map(database)).await?;
         }
-
-        let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
-        self.ensure::<PersistentVolumeClaim>(json!({"metadata": {"name": name}, "spec": spec})).await?;
+        self.ensure(new_claim(database)).await?;
 
         self.initialize(database).await?;
         let is_ready = self.scale(database).await?;
@@ -135,11 +132,7 @@ impl Context {
             return Ok(());
         }
 
-        let mut metadata = metadata(database, "");
-        metadata["generateName"] = json!(format!("{}-init-", database.name_any()));
-        let pod = json!({"restartPolicy": "Never", "containers": [{"name": "init", "image": "init"}]});
-        let job: Job = decode(json!({"metadata": metadata, "spec": {"template": {"spec": pod}}}))?;
-
+        let job = new_init_job(database);
         match jobs.create(&Default::default(), &job).await {
             Err(_) if self.bug == Some(Bug::BlindRetry) => {
                 jobs.create(&Default::default(), &job).await.map(drop)
@@ -165,8 +158,7 @@ impl Context {
         }
 
         for name in desired.iter().filter(|name| current.iter().all(|pod| pod.name_any() != **name)) {
-            let spec = json!({"containers": [{"name": "database", "image": "database"}]});
-            self.ensure::<Pod>(json!({"metadata": metadata(database, name), "spec": spec})).await?;
+            self.ensure(new_pod(database, name)).await?;
         }
 
         let running = current.iter().filter(|pod| conditions::is_pod_running().matches_object(Some(**pod)));
@@ -174,12 +166,16 @@ impl Context {
     }
 
     async fn update_status(&self, database: &Database, is_ready: bool) -> Result<()> {
-        let ready = json!({"type": "Ready", "status": if is_ready { "True" } else { "False" }});
-        let mut status = json!({"observedGeneration": database.metadata.generation, "conditions": [ready]});
+        let mut status = DatabaseStatus {
+            observed_generation: database.metadata.generation,
+            conditions: vec![DatabaseCondition::ready(is_ready)],
+            last_reconciled: None,
+        };
         if self.bug == Some(Bug::StatusTimestamp) {
-            status["lastReconciled"] = json!(jiff::Timestamp::now());
+            status.last_reconciled = Some(jiff::Timestamp::now());
         }
-        if status != database.status {
+
+        if database.status.as_ref() != Some(&status) {
             let patch = Patch::Merge(json!({"status": status}));
             self.api::<Database>().patch_status(&database.name_any(), &Default::default(), &patch).await?;
         }
@@ -187,9 +183,8 @@ impl Context {
     }
 
     /// Creates an object unless it exists, and returns whether it was created.
-    async fn ensure<K: Kind>(&self, object: Value) -> Result<bool> {
+    async fn ensure<K: Kind>(&self, object: K) -> Result<bool> {
         let api = self.api::<K>();
-        let object = decode::<K>(object)?;
         if api.get_opt(&object.name_any()).await?.is_some() {
             return Ok(false);
         }
@@ -208,14 +203,67 @@ impl Context {
     }
 }
 
-fn metadata(owner: &Database, name: &str) -> Value {
-    json!({"name": name, "ownerReferences": [owner.controller_owner_ref(&())]})
+fn new_secret(database: &Database) -> Secret {
+    Secret {
+        metadata: ObjectMeta { name: Some(database.name_any()), ..owned_by(database) },
+        string_data: Some([("password".to_owned(), fastrand::u64(..).to_string())].into()),
+        ..Secret::default()
+    }
+}
+
+fn new_config_map(database: &Database) -> ConfigMap {
+    ConfigMap {
+        metadata: ObjectMeta { name: Some(database.name_any()), ..owned_by(database) },
+        data: Some([("port".to_owned(), "5432".to_owned())].into()),
+        ..ConfigMap::default()
+    }
+}
+
+/// Returns the PVC, which has no owner because the finalizer deletes it.
+fn new_claim(database: &Database) -> PersistentVolumeClaim {
+    let requests = Some([("storage".to_owned(), Quantity("1Gi".to_owned()))].into());
+    PersistentVolumeClaim {
+        metadata: ObjectMeta { name: Some(database.name_any()), ..ObjectMeta::default() },
+        spec: Some(PersistentVolumeClaimSpec {
+            access_modes: Some(vec!["ReadWriteOnce".to_owned()]),
+            resources: Some(VolumeResourceRequirements { requests, limits: None }),
+            ..PersistentVolumeClaimSpec::default()
+        }),
+        status: None,
+    }
+}
+
+fn new_init_job(database: &Database) -> Job {
+    let generate_name = Some(format!("{}-init-", database.name_any()));
+    let pod = PodSpec { restart_policy: Some("Never".to_owned()), ..pod_spec("init") };
+    let template = PodTemplateSpec { metadata: None, spec: Some(pod) };
+    Job {
+        metadata: ObjectMeta { generate_name, ..owned_by(database) },
+        spec: Some(JobSpec { template, ..JobSpec::default() }),
+        status: None,
+    }
+}
+
+fn new_pod(database: &Database, name: &str) -> Pod {
+    Pod {
+        metadata: ObjectMeta { name: Some(name.to_owned()), ..owned_by(database) },
+        spec: Some(pod_spec("database")),
+        status: None,
+    }
+}
+
+/// Returns a spec with one container, which is named after its image.
+fn pod_spec(image: &str) -> PodSpec {
+    let container =
+        Container { name: image.to_owned(), image: Some(image.to_owned()), ..Container::default() };
+    PodSpec { containers: vec![container], ..PodSpec::default() }
+}
+
+fn owned_by(owner: &Database) -> ObjectMeta {
+    let owner_references = owner.controller_owner_ref(&()).map(|reference| vec![reference]);
+    ObjectMeta { owner_references, ..ObjectMeta::default() }
 }
 
 fn is_owned(object: &impl Resource, owner: &Database) -> bool {
     object.owner_references().iter().any(|reference| Some(&reference.uid) == owner.metadata.uid.as_ref())
-}
-
-fn decode<K: DeserializeOwned>(object: Value) -> Result<K> {
-    serde_json::from_value(object).map_err(kube::Error::SerdeError)
 }

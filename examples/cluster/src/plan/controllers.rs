@@ -51,8 +51,10 @@ pub(super) struct Controllers {
     queue: BTreeSet<OwnerKey>,
     /// The owners to reconcile once a quota has more room.
     rejected: BTreeSet<OwnerKey>,
-    /// The StatefulSets to reconcile once one of these pods has a node; `None` before the first reconcile.
-    waiting: Option<BTreeMap<OwnerKey, Vec<PodKey>>>,
+    /// The StatefulSets to reconcile once one of these pods has a node.
+    waiting: BTreeMap<OwnerKey, Vec<PodKey>>,
+    /// Whether the first reconcile, which indexes the loaded pods, has taken place.
+    has_reconciled: bool,
 }
 
 /// The input and the caches, which all forks share.
@@ -114,7 +116,8 @@ impl Controllers {
             deleted_pods: BTreeMap::new(),
             queue,
             rejected: BTreeSet::new(),
-            waiting: None,
+            waiting: BTreeMap::new(),
+            has_reconciled: false,
         };
 
         let mut simulation = Simulation::load_with(&objects, Box::new(controllers))?.with_live_sampling();
@@ -201,12 +204,15 @@ impl ControlPlane for Controllers {
     }
 
     fn reconcile(&mut self, cluster: &mut Simulation) -> Changes {
-        // At the first reconcile, pods are Pending only because the scheduler has not tried them yet.
-        let has_scheduled = self.waiting.is_some();
-        let changes = self.reconcile_queued(cluster);
-        if has_scheduled {
-            self.warn_of_early_pods(cluster);
+        if !self.has_reconciled {
+            self.has_reconciled = true;
+            self.index_loaded_pods(cluster);
+            // Pods are Pending only because the scheduler has not tried them yet, so there is nothing to warn of.
+            return self.reconcile_queued(cluster);
         }
+
+        let changes = self.reconcile_queued(cluster);
+        self.warn_of_early_pods(cluster);
         changes
     }
 

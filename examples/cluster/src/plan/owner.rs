@@ -34,12 +34,22 @@ const BYPASSED_SCHEDULER: &str =
 /// A controller of pods.
 #[derive(Debug)]
 pub(super) struct Owner {
-    /// The real controller, or `None` if the pods are replaced by copies.
-    pub(super) workload: Option<Workload>,
-    /// Whether the pods that the controller wants to delete are deleted.
-    pub(super) may_delete: bool,
+    pub(super) replacement: Replacement,
     /// The reason why a cluster may replace a pod in another way than the simulation.
     pub(super) warning: Option<&'static str>,
+}
+
+/// The way in which an owner's deleted pods are replaced.
+#[derive(Debug)]
+pub(super) enum Replacement {
+    /// The real controller runs.
+    Controller {
+        workload: Box<Workload>,
+        /// Whether the pods that the controller wants to delete are deleted.
+        may_delete: bool,
+    },
+    /// Each pod is replaced by a copy of itself.
+    Copies,
 }
 
 impl Owner {
@@ -104,10 +114,12 @@ impl Owner {
             template_warning(&spec.template)
         };
 
-        // Without an update revision, every pod seems outdated, and the controller would delete them all.
-        let may_delete = update.is_some();
-        let owner = Self::running(&object::encode(&set), &revisions, warning)?;
-        Ok(Self { may_delete, ..owner })
+        let mut owner = Self::running(&object::encode(&set), &revisions, warning)?;
+        if let Replacement::Controller { may_delete, .. } = &mut owner.replacement {
+            // Without an update revision, every pod seems outdated, and the controller would delete them all.
+            *may_delete = update.is_some();
+        }
+        Ok(owner)
     }
 
     fn of_job(job: &Job) -> serde_json::Result<Self> {
@@ -131,12 +143,13 @@ impl Owner {
         let Some(workload) = Workload::parse(object, revisions)? else {
             return Ok(Self::copying(Some(UNKNOWN_CONTROLLER)));
         };
-        Ok(Self { workload: Some(workload), may_delete: true, warning })
+        let replacement = Replacement::Controller { workload: Box::new(workload), may_delete: true };
+        Ok(Self { replacement, warning })
     }
 
     /// Returns an owner whose pods are replaced by copies.
     fn copying(warning: Option<&'static str>) -> Self {
-        Self { workload: None, may_delete: false, warning }
+        Self { replacement: Replacement::Copies, warning }
     }
 }
 

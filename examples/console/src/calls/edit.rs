@@ -1,6 +1,6 @@
 //! Saves an edited object, or shows what saving it would change.
 
-use http::Method;
+use http::{Method, StatusCode};
 use kube::Client;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -56,7 +56,9 @@ pub(super) async fn update(client: &Client, request: EditRequest) -> Result<Edit
     let mut attempt = 1;
     loop {
         match try_update(client, &request, &base, &mine).await {
-            Err(ConsoleError::Rejected { code: 409, .. }) if attempt < ATTEMPTS => attempt += 1,
+            Err(ConsoleError::Rejected { code: StatusCode::CONFLICT, .. }) if attempt < ATTEMPTS => {
+                attempt += 1
+            }
             outcome => return outcome,
         }
     }
@@ -79,8 +81,11 @@ async fn try_update(
         !request.dry_run && conflicts.iter().all(|conflict| request.overwrite.contains(conflict));
 
     // An edit that is not saved is sent too, so that the diff shows the server's defaults and admission.
-    let dry_run = if should_save { "" } else { "All" };
-    let query = [("dryRun", dry_run), ("fieldManager", FIELD_MANAGER), ("fieldValidation", "Strict")];
+    let mut query = Vec::new();
+    if !should_save {
+        query.push(("dryRun", "All"));
+    }
+    query.extend([("fieldManager", FIELD_MANAGER), ("fieldValidation", "Strict")]);
     let put = with_json_body(request.target.request("", &query)?, Method::PUT, &merged);
     let mut updated = fetch(client, put).await?;
 

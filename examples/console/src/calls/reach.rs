@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use http::StatusCode;
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -224,7 +225,7 @@ fn uses_other_label(selector: &LabelSelector) -> bool {
 fn unless_forbidden<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
         Ok(value) => Ok(Some(value)),
-        Err(ConsoleError::Rejected { code: 403, .. }) => Ok(None),
+        Err(ConsoleError::Rejected { code: StatusCode::FORBIDDEN, .. }) => Ok(None),
         Err(error) => Err(error),
     }
 }
@@ -232,7 +233,7 @@ fn unless_forbidden<T>(result: Result<T>) -> Result<Option<T>> {
 fn unreadable(objects: &str, namespace: &str) -> ConsoleError {
     let message =
         format!("the answer depends on {objects} in the namespace {namespace}, which you may not read");
-    ConsoleError::Rejected { code: 403, message }
+    ConsoleError::Rejected { code: StatusCode::FORBIDDEN, message }
 }
 
 /// Describes the decision for one side. The page appends the policies to the text, as links.

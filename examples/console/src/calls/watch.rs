@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use futures::future::select_all;
+use http::StatusCode;
 use kube::Client;
 use kube::core::WatchEvent;
 use serde::Serialize;
@@ -107,7 +108,7 @@ impl TableWatcher<'_> {
             let pause = match self.list_and_watch().await {
                 Ok(()) => RELIST_INTERVAL,
                 // The resourceVersion or continue token has expired, which a new list resolves.
-                Err(ConsoleError::Rejected { code: 410, .. }) => REWATCH_DELAY,
+                Err(ConsoleError::Rejected { code: StatusCode::GONE, .. }) => REWATCH_DELAY,
                 Err(ConsoleError::Rejected { message, .. }) => {
                     self.send(Update::Refused { refused: message }).await;
                     RELIST_INTERVAL
@@ -124,7 +125,11 @@ impl TableWatcher<'_> {
         loop {
             match self.watch_from(&mut version).await {
                 Ok(()) => {}
-                Err(ConsoleError::Rejected { code: 403 | 405, .. }) => return Ok(()),
+                // The user may only list, or the resource has no watch. The caller then polls it.
+                Err(ConsoleError::Rejected {
+                    code: StatusCode::FORBIDDEN | StatusCode::METHOD_NOT_ALLOWED,
+                    ..
+                }) => return Ok(()),
                 Err(error) => return Err(error),
             }
             tokio::time::sleep(REWATCH_DELAY).await;

@@ -20,8 +20,15 @@ pub(super) fn diagnose(claim: &PersistentVolumeClaim, observed: &Observed) -> Fi
         Some("Bound") => fills_disk(claim, observed).unwrap_or_else(|| diagnose_bound(claim, volume_name)),
         Some("Lost") => Finding::error(format!("the claim has lost its PersistentVolume {volume_name:?}"))
             .remedy("Restore the volume, or delete the claim and create it again."),
-        _ if !volume_name.is_empty() => diagnose_pre_bound(claim, volume_name, observed),
-        _ => diagnose_pending(claim, observed),
+        _ => diagnose_unbound(claim, observed),
+    }
+}
+
+fn diagnose_unbound(claim: &PersistentVolumeClaim, observed: &Observed) -> Finding {
+    // A claim that names its volume waits for that one, whatever its class could provide.
+    match claim.spec().volume_name.as_deref() {
+        None | Some("") => diagnose_pending(claim, observed),
+        Some(volume_name) => diagnose_pre_bound(claim, volume_name, observed),
     }
 }
 

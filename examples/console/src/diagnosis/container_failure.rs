@@ -174,17 +174,30 @@ pub(super) fn mistaken_memory_request(container: &Container<'_>) -> Option<Findi
 /// Describes a terminated state, such as `exit code 137 (OOMKilled)`.
 pub(crate) fn describe_exit(exit: &ContainerStateTerminated) -> String {
     let code = exit.exit_code;
-    let meaning = match (exit.reason.as_deref().unwrap_or_default(), code) {
-        ("" | "Error", 126) => "not executable",
-        ("" | "Error", 127) => "command not found",
-        ("" | "Error", 134) => "SIGABRT",
-        ("" | "Error", KILLED) => "SIGKILL",
-        ("" | "Error", 139) => "SIGSEGV",
-        ("" | "Error", TERMINATED) => "SIGTERM",
-        ("" | "Error" | "Completed", _) => return format!("exit code {code}"),
-        (reason, _) => reason,
+    let meaning = match exit.reason.as_deref() {
+        // The generic reasons say no more than the code does.
+        None | Some("" | "Error") => conventional_meaning(code),
+        Some("Completed") => None,
+        Some(reason) => Some(reason),
     };
-    format!("exit code {code} ({meaning})")
+
+    match meaning {
+        Some(meaning) => format!("exit code {code} ({meaning})"),
+        None => format!("exit code {code}"),
+    }
+}
+
+/// Returns the meaning that shells give to an exit code. For a signal, the code is 128 plus its number.
+fn conventional_meaning(code: i32) -> Option<&'static str> {
+    match code {
+        126 => Some("not executable"),
+        127 => Some("command not found"),
+        134 => Some("SIGABRT"),
+        KILLED => Some("SIGKILL"),
+        139 => Some("SIGSEGV"),
+        TERMINATED => Some("SIGTERM"),
+        _ => None,
+    }
 }
 
 fn is_expected_exit(container: &Container<'_>, exit: &ContainerStateTerminated) -> bool {

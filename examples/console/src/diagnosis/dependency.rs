@@ -119,10 +119,20 @@ fn find_service<'o>(pod: &Pod, host: &str, observed: &'o Observed) -> Lookup<'o,
     let is_in_cluster_domain = host.ends_with(".cluster.local");
     let labels: Vec<&str> = host.trim_suffix(".cluster.local").split('.').collect();
 
+    if let [.., service, namespace, "svc"] = labels[..] {
+        return observed.get(namespace, service);
+    }
+    // A name such as `10-0-0-1.shop.pod` resolves without a Service.
+    if labels.last() == Some(&"pod") {
+        return Lookup::Unknown;
+    }
+    // The cluster's domain has only the names of Services and pods.
+    if is_in_cluster_domain {
+        return Lookup::Missing;
+    }
+
+    // The search domains complete a short name.
     match labels[..] {
-        [.., service, namespace, "svc"] => observed.get(namespace, service),
-        [.., "pod"] => Lookup::Unknown,
-        _ if is_in_cluster_domain => Lookup::Missing,
         [service] => observed.get(pod.namespace(), service),
         // Without such a namespace, the host is an external one like `example.com`.
         [service, namespace] if observed.get::<Namespace>("", namespace).found().is_some() => {

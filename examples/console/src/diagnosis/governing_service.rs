@@ -8,10 +8,7 @@ use super::{Container, Finding, Observed, Severity};
 
 /// Returns why the pods of a StatefulSet lack DNS names. Returns `None` for other kinds of workloads.
 pub(super) fn check(set: &Workload, observed: &Observed) -> Option<Finding> {
-    let service_name = set.service_name.as_str();
-    if service_name.is_empty() {
-        return None;
-    }
+    let service_name = set.service_name.as_deref()?;
 
     let Some(services) = observed.list::<Service>(set.namespace()) else {
         return Some(Finding::unreadable("Services"));
@@ -23,7 +20,7 @@ pub(super) fn check(set: &Workload, observed: &Observed) -> Option<Finding> {
         if !observed.is_complete::<Service>(set.namespace()) {
             return None;
         }
-        return Some(missing_service(set, &selecting, observed));
+        return Some(missing_service(set, service_name, &selecting, observed));
     };
 
     let title = format!("Service {service_name:?}, its serviceName,");
@@ -55,9 +52,8 @@ fn not_headless(title: &str, selecting: &[&Service]) -> Finding {
         .remedy("Create the StatefulSet again, with the headless Service as its serviceName.")
 }
 
-fn missing_service(set: &Workload, selecting: &[&Service], observed: &Observed) -> Finding {
-    let text =
-        format!("its serviceName {:?} names no Service, so its pods have no DNS names", set.service_name);
+fn missing_service(set: &Workload, name: &str, selecting: &[&Service], observed: &Observed) -> Finding {
+    let text = format!("its serviceName {name:?} names no Service, so its pods have no DNS names");
 
     // The field used to be required, so it often names nothing. That is a fault only if the names are needed.
     let finding = if let Some(headless) = selecting.iter().find(|service| service.is_headless()) {
@@ -81,7 +77,7 @@ fn needs_unready_names(set: &Workload, service: &Service, observed: &Observed) -
 
 /// Finds a pod whose arguments or variables have the DNS name of one of the StatefulSet's pods.
 fn client_of_pod_names<'o>(set: &Workload, observed: &'o Observed) -> Option<&'o Pod> {
-    let domain = format!(".{}", set.service_name);
+    let domain = format!(".{}", set.service_name.as_deref()?);
 
     for pod in observed.list::<Pod>(set.namespace())? {
         for container in Container::all(pod) {

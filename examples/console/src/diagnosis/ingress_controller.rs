@@ -26,8 +26,8 @@ pub(super) fn check_class(ingress: &Ingress, observed: &Observed) -> Finding {
     }
 
     let problem = match class_name(ingress) {
-        "" => "the Ingress has no class, and no IngressClass is the default".to_owned(),
-        name => format!("IngressClass {name:?} does not exist"),
+        None => "the Ingress has no class, and no IngressClass is the default".to_owned(),
+        Some(name) => format!("IngressClass {name:?} does not exist"),
     };
     let names: Vec<&str> = classes.iter().map(|class| class.name()).collect();
     let existing = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
@@ -66,9 +66,10 @@ pub(super) fn controller_annotation<'a>(ingress: &'a Ingress, name: &str) -> Opt
     Some(value.as_str())
 }
 
-/// Returns an empty name if the Ingress asks for the default class.
-pub(super) fn class_name(ingress: &Ingress) -> &str {
-    ingress.spec().ingress_class_name.as_deref().or(ingress.annotation(CLASS_ANNOTATION)).unwrap_or_default()
+/// Returns `None` if the Ingress asks for the default class.
+pub(super) fn class_name(ingress: &Ingress) -> Option<&str> {
+    let name = ingress.spec().ingress_class_name.as_deref().or(ingress.annotation(CLASS_ANNOTATION));
+    name.filter(|name| !name.is_empty())
 }
 
 pub(super) fn is_built_in(ingress: &Ingress, observed: &Observed) -> bool {
@@ -92,8 +93,8 @@ fn controller_of_class(class: &IngressClass) -> &str {
 fn find_class<'o>(ingress: &Ingress, classes: &[&'o IngressClass]) -> Option<&'o IngressClass> {
     let mut classes = classes.iter().copied();
     match class_name(ingress) {
-        "" => classes.find(|class| class.annotation(DEFAULT_CLASS_ANNOTATION) == Some("true")),
-        name => classes.find(|class| class.name() == name),
+        None => classes.find(|class| class.annotation(DEFAULT_CLASS_ANNOTATION) == Some("true")),
+        Some(name) => classes.find(|class| class.name() == name),
     }
 }
 

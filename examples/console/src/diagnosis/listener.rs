@@ -1,5 +1,6 @@
 //! Checks that the programs behind a Service accept connections, and speak the expected protocol.
 
+use http::StatusCode;
 use k8s_openapi::api::core::v1::{Pod, Probe};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube_ctrl_informer::Field;
@@ -15,6 +16,17 @@ use super::{Container, Finding, Observed, Severity, ports};
 const MAX_PROBED_PODS: usize = 16;
 /// The number of other ports that are probed when the target port refuses connections.
 const MAX_OTHER_PORTS: usize = 4;
+
+/// The status with which many servers answer a request in the wrong scheme.
+const BAD_REQUEST: u16 = 400;
+const FIRST_SERVER_ERROR: u16 = 500;
+/// The statuses that do not show that the pod answers, since a proxy in front of the API server may send them too.
+const REFUSALS: [StatusCode; 4] = [
+    StatusCode::UNAUTHORIZED,
+    StatusCode::FORBIDDEN,
+    StatusCode::PROXY_AUTHENTICATION_REQUIRED,
+    StatusCode::TOO_MANY_REQUESTS,
+];
 
 /// Probes the backends if the user has asked for that, and else reads their readiness probes. Returns `None` without
 /// backends.
@@ -125,24 +137,24 @@ fn probe(backend: &Backend<'_>, expected: Option<Scheme>, observed: &Observed) -
     };
 
     // Servers reject the wrong scheme in many ways, so the evidence is that the other one works.
-    let is_rejected = matches!(outcome, Outcome::Answered(400) | Outcome::Connected | Outcome::TimedOut);
+    let is_rejected =
+        matches!(outcome, Outcome::Answered(BAD_REQUEST) | Outcome::Connected | Outcome::TimedOut);
     if is_rejected && expected.is_some() {
         let other = observed.probe(backend.pod, backend.port, scheme.other());
-        if matches!(other, Some(Outcome::Answered(status)) if *status != 400) {
+        if matches!(other, Some(Outcome::Answered(status)) if *status != BAD_REQUEST) {
             return wrong_scheme(backend, scheme);
         }
     }
 
     let finding = match outcome {
         Outcome::Refused => refused(backend, observed),
-        Outcome::Answered(status @ 500..) => {
+        Outcome::Answered(status @ FIRST_SERVER_ERROR..) => {
             Finding::warning(format!("GET / on {target} fails with status {status}"))
         }
-        // These may also come from a proxy in front of the API server.
-        Outcome::Answered(status @ (401 | 403 | 407 | 429)) => {
+        Outcome::Answered(status) if REFUSALS.iter().any(|refusal| refusal.as_u16() == *status) => {
             Finding::info(format!("GET / on {target} is refused with status {status}"))
         }
-        Outcome::Answered(400) if expected.is_some() => {
+        Outcome::Answered(BAD_REQUEST) if expected.is_some() => {
             Finding::info(format!("{target} answers with status 400, so it may not speak {scheme}"))
         }
         Outcome::Answered(status) => Finding::ok(format!("{target} answers GET / with status {status}")),

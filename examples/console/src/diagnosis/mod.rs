@@ -70,6 +70,6 @@ pub(crate) use finding::{Finding, Link};
 pub(crate) use log::event_message;
 pub(crate) use object::Object;
 pub(crate) use observed::{Lookup, Observed};
-pub(crate) use query::{LogQuery, Page, ProbeQuery, Query};
+pub(crate) use query::{Extent, LogQuery, Page, ProbeQuery, Query};
 pub(crate) use text::printable;
 pub(crate) use trace::{Route, TraceOptions};

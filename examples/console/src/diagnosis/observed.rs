@@ -11,7 +11,7 @@ use super::finding::LogRef;
 use super::kind::{EVENT, Kind, REPLICA_SET, SECRET};
 use super::object::{DecodeError, EventExt, Metadata, Object, SelectsPods, TypedObject, Workload};
 use super::probe::{Outcome, Scheme};
-use super::query::{Answers, LogQuery, Page, ProbeQuery, Query};
+use super::query::{Answers, Extent, LogQuery, Page, ProbeQuery, Query};
 use super::request::{Reply, RequestError, RequestQuery};
 
 /// The annotation in which a mirror pod has the UID of its static pod.
@@ -110,12 +110,12 @@ impl Observed {
 
     /// Like [`get`](Self::get), for a kind that is only known at run time.
     pub(crate) fn get_object(&self, kind: Kind, namespace: &str, name: &str) -> Lookup<'_, Object> {
-        // Without a name, the query would be a list.
+        // An unset reference, such as a claim's absent class, names no object.
         if name.is_empty() {
             return Lookup::Missing;
         }
 
-        match self.answer(Query { name: name.into(), ..Query::all(kind, namespace) }) {
+        match self.answer(Query { extent: Extent::Named(name.into()), ..Query::all(kind, namespace) }) {
             Some([object, ..]) => Lookup::Found(object),
             Some([]) => Lookup::Missing,
             None => Lookup::Unknown,
@@ -135,7 +135,7 @@ impl Observed {
 
     /// Returns the first object of a list, without reading the others.
     pub(crate) fn first<K: TypedObject>(&self, namespace: &str) -> Option<&K> {
-        let query = Query { is_sample: true, ..Query::all(K::KIND, namespace) };
+        let query = Query { extent: Extent::FirstObject, ..Query::all(K::KIND, namespace) };
         K::from_object(self.answer(query)?.first()?)
     }
 

@@ -30,12 +30,16 @@ pub(super) fn diagnose(pod: &Pod, observed: &Observed) -> Finding {
     let mut containers = Container::all(pod);
     containers.retain(|container| container.role != Role::Ephemeral);
 
-    match pod.phase() {
-        "Succeeded" => Finding::ok("the pod has completed"),
-        "Failed" => diagnose_failed(pod, &containers, observed),
-        _ if pod.node_name().is_empty() => diagnose_unscheduled(pod, observed),
-        _ if pod.is_true("Ready") => Finding::healthy("the pod is ready", concern::of_pod(pod, observed)),
-        _ => diagnose_unready(pod, &containers, observed),
+    if pod.phase() == "Succeeded" {
+        Finding::ok("the pod has completed")
+    } else if pod.phase() == "Failed" {
+        diagnose_failed(pod, &containers, observed)
+    } else if pod.node_name().is_empty() {
+        diagnose_unscheduled(pod, observed)
+    } else if pod.is_true("Ready") {
+        Finding::healthy("the pod is ready", concern::of_pod(pod, observed))
+    } else {
+        diagnose_unready(pod, &containers, observed)
     }
 }
 
@@ -189,18 +193,20 @@ fn pending_setup(pod: &Pod, containers: &[Container<'_>], observed: &Observed) -
         return Some(broken);
     }
 
-    let finding = match last_step {
-        Some(event) if event.reason() == "Pulling" => {
-            Finding::warning("the pod waits for an image").detail(event.explanation())
+    if let Some(event) = last_step {
+        if event.reason() == "Pulling" {
+            return Some(Finding::warning("the pod waits for an image").detail(event.explanation()));
         }
-        Some(event) if event.reason() != "Pulled" => {
-            Finding::error("the pod cannot start").detail(event.explanation())
+        if SETUP_FAILURES.contains(&event.reason()) {
+            return Some(Finding::error("the pod cannot start").detail(event.explanation()));
         }
-        _ if awaits_post_start_hook(next, observed) => {
-            Finding::warning("the pod waits for a postStart hook to finish")
-                .remedy("A container counts as running only after its hook has returned.")
-        }
-        _ => Finding::warning("the pod's containers are being created"),
+    }
+
+    let finding = if awaits_post_start_hook(next, observed) {
+        Finding::warning("the pod waits for a postStart hook to finish")
+            .remedy("A container counts as running only after its hook has returned.")
+    } else {
+        Finding::warning("the pod's containers are being created")
     };
     Some(finding)
 }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use http::StatusCode;
 use serde::Deserialize;
 
 /// Errors of Go's and Rust's HTTP clients that occur only after the connection was accepted.
@@ -88,13 +89,19 @@ impl Outcome {
         let ErrorBody { kind, message } = serde_json::from_slice(body).unwrap_or_default();
         // A pod that is itself an API server refuses with a `Status` too, but names a path instead of a resource.
         let is_extension_server = message.contains("cannot get path");
-        if code < 400 || kind != "Status" || is_extension_server {
+        let is_error = code >= StatusCode::BAD_REQUEST.as_u16();
+        if !is_error || kind != "Status" || is_extension_server {
             return Self::Answered(code);
         }
-        if code == 403 {
+        if code == StatusCode::FORBIDDEN.as_u16() {
             return Self::Failed("you may not get pods/proxy".into());
         }
+        Self::of_proxy_error(message)
+    }
 
+    /// Classifies the API server's failure to reach the pod. Its `Status` has the cause only as the text of its HTTP
+    /// client's error.
+    fn of_proxy_error(message: String) -> Self {
         let cause =
             message.strip_prefix("error trying to reach service: ").unwrap_or_default().to_lowercase();
         if cause.contains("dial unix") || cause.contains("proxy") {

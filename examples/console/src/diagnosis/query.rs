@@ -9,19 +9,26 @@ use super::finding::{Link, LogRef};
 use super::kind::Kind;
 use super::probe::Scheme;
 
-/// A query for objects. It is a get if `name` is set, and otherwise a list.
+/// A query for objects of one kind.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Query {
     pub(crate) kind: Kind,
     /// Empty for all namespaces, and for a kind without a namespace.
     pub(crate) namespace: String,
-    pub(crate) name: String,
+    pub(crate) extent: Extent,
     /// A label selector.
     pub(crate) labels: String,
     /// A field selector.
     pub(crate) fields: String,
-    /// Whether the first object of the list is enough.
-    pub(crate) is_sample: bool,
+}
+
+/// The part of a collection that a [`Query`] reads.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Extent {
+    /// The first page of the list, which is enough to find a cause.
+    FirstPage,
+    FirstObject,
+    Named(String),
 }
 
 impl Query {
@@ -29,10 +36,9 @@ impl Query {
         Self {
             kind,
             namespace: namespace.into(),
-            name: String::new(),
+            extent: Extent::FirstPage,
             labels: String::new(),
             fields: String::new(),
-            is_sample: false,
         }
     }
 }

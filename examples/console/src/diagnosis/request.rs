@@ -44,8 +44,8 @@ pub(crate) struct RequestQuery {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reply {
     pub(crate) status: u16,
-    /// The `Location` header, or an empty string.
-    pub(crate) location: String,
+    /// The `Location` header.
+    pub(crate) location: Option<String>,
     pub(crate) certificate: Option<Certificate>,
 }
 
@@ -159,14 +159,19 @@ impl RuleRequest<'_> {
     /// Judges the status of a response. `state` describes the request and that status.
     fn judge(&self, state: &str, query: &RequestQuery, reply: &Reply) -> Finding {
         match reply.status {
-            300..400 if !reply.location.is_empty() => self.judge_redirect(state, query, &reply.location),
-            ..400 => Finding::ok(state),
+            ..300 => Finding::ok(state),
+            300..400 => match reply.location.as_deref() {
+                // Without a target, this is no redirect that a client could follow.
+                None | Some("") => Finding::ok(state),
+                Some(location) => self.judge_redirect(state, query, location),
+            },
             404 => self.judge_not_found(state),
             400..500 => {
                 let remedy = "Check the Ingress's access annotations, \
                     and the hosts and protocol that the backend accepts.";
                 Finding::info(format!("{state}, so the request is refused")).remedy(remedy)
             }
+            // A proxy sends Bad Gateway, Service Unavailable and Gateway Timeout in place of its backend.
             502..=504 => {
                 let remedy =
                     "Probe the pods, and check the backend's protocol and the controller's timeouts.";

@@ -75,7 +75,7 @@ fn may_conflict(ingress: &Ingress, other: &Ingress) -> bool {
 
     let own_class = class_name(ingress);
     let other_class = class_name(other);
-    let may_share_class = own_class == other_class || own_class.is_empty() || other_class.is_empty();
+    let may_share_class = own_class == other_class || own_class.is_none() || other_class.is_none();
 
     // Cloud controllers give each Ingress its own address.
     let own_addresses = addresses(ingress);

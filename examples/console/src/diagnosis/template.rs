@@ -43,7 +43,7 @@ pub(super) fn stuck_pod(workload: &Workload, observed: &Observed) -> Option<Find
     let pod = observed.pods_of(workload)?.into_iter().find(|pod| {
         pod.is_active()
             && !pod.is_true("Ready")
-            && ordinal(pod) >= workload.partition
+            && is_in_updated_partition(workload, pod)
             && is_outdated(workload, pod, &Differences::of_pod(workload, pod))
     })?;
 
@@ -140,9 +140,14 @@ fn controls(workload: &Workload, pod: &Pod) -> bool {
     pod.owner_references().iter().any(|reference| reference.name == owner)
 }
 
-/// Returns the number at the end of the name of a StatefulSet's pod, or zero for another pod.
-fn ordinal(pod: &Pod) -> usize {
-    pod.name().rsplit('-').next().and_then(|ordinal| ordinal.parse().ok()).unwrap_or(0)
+/// Whether the pod is meant to get the new template. Those below a StatefulSet's partition keep the old one.
+fn is_in_updated_partition(workload: &Workload, pod: &Pod) -> bool {
+    workload.partition == 0 || ordinal(pod).is_some_and(|ordinal| ordinal >= workload.partition)
+}
+
+/// Returns the number at the end of the name of a StatefulSet's pod.
+fn ordinal(pod: &Pod) -> Option<usize> {
+    pod.name().rsplit('-').next()?.parse().ok()
 }
 
 /// The paths of the fields in which a pod spec differs from its template. Values may be secret, so only images are

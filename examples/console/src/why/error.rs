@@ -6,7 +6,7 @@ use crate::error::ConsoleError;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DiagnosisError {
-    /// A target is malformed, or its kind is unknown.
+    /// A target is malformed or of an unknown kind, or a response is malformed or too large.
     #[error("{0}")]
     Invalid(String),
     /// The API server rejected a request, for example because the object does not exist.
@@ -25,9 +25,14 @@ pub enum DiagnosisError {
 impl DiagnosisError {
     pub(super) fn new(error: ConsoleError) -> Self {
         match error {
-            ConsoleError::Rejected { code, message } => Self::Rejected { code, message },
-            ConsoleError::Unavailable(cause) => Self::Unavailable(cause),
-            other => Self::Invalid(other.to_string()),
+            ConsoleError::Rejected { code, message } => Self::Rejected { code: code.as_u16(), message },
+            ConsoleError::Unavailable(cause) => Self::Unavailable(cause.to_string()),
+            // A response that is too large is not `Unavailable`, because a retry would get the same one.
+            ConsoleError::Invalid(_) | ConsoleError::TooLarge { .. } => Self::Invalid(error.to_string()),
+            // Only the page's requests fail in these ways.
+            ConsoleError::Token | ConsoleError::Forbidden(_) | ConsoleError::NotFound => {
+                Self::Invalid(error.to_string())
+            }
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use http::StatusCode;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
@@ -64,8 +65,11 @@ impl Selection {
             }
             match selection.list(client, resource(kind).named(namespace, "")).await {
                 Ok(objects) => selection.objects.extend(objects),
-                Err(ConsoleError::Rejected { code: 403, .. }) => forbidden.push(kind.resource),
-                Err(ConsoleError::Rejected { code: 404, .. }) => {}
+                Err(ConsoleError::Rejected { code: StatusCode::FORBIDDEN, .. }) => {
+                    forbidden.push(kind.resource)
+                }
+                // The cluster does not serve this kind, so no object is left out.
+                Err(ConsoleError::Rejected { code: StatusCode::NOT_FOUND, .. }) => {}
                 Err(error) => return Err(error),
             }
         }
@@ -76,7 +80,7 @@ impl Selection {
                 "" => "you may not list pods in all namespaces".to_owned(),
                 _ => format!("you may not list pods in namespace {namespace:?}"),
             };
-            return Err(ConsoleError::Rejected { code: 403, message });
+            return Err(ConsoleError::Rejected { code: StatusCode::FORBIDDEN, message });
         }
         if !forbidden.is_empty() {
             selection.notes.push(format!("You may not list {}.", forbidden.join(", ")));
@@ -114,7 +118,8 @@ impl Selection {
     pub(super) async fn add_services(&mut self, client: &Client, namespace: &str) -> Result<()> {
         let mut services = match self.list(client, resource(SERVICE).named(namespace, "")).await {
             Ok(services) => services,
-            Err(ConsoleError::Rejected { code: 403, .. }) => Vec::new(),
+            // The targets can still be diagnosed. A note below says if no connection is checked.
+            Err(ConsoleError::Rejected { code: StatusCode::FORBIDDEN, .. }) => Vec::new(),
             Err(error) => return Err(error),
         };
         services.retain(|object| matches!(object, Object::Service(service) if self.has_pods_of(service)));
@@ -202,7 +207,7 @@ async fn check_namespace(client: &Client, namespace: &str) -> Result<()> {
         return Ok(());
     }
     match resource(NAMESPACE).named("", namespace).get::<Value>(client).await {
-        Ok(_) | Err(ConsoleError::Rejected { code: 403, .. }) => Ok(()),
+        Ok(_) | Err(ConsoleError::Rejected { code: StatusCode::FORBIDDEN, .. }) => Ok(()),
         Err(error) => Err(error),
     }
 }

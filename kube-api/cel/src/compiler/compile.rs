@@ -30,6 +30,7 @@ impl Environment {
             dependencies,
             depth: parsed.depth + max_depth,
             value_nesting: parsed.value_nesting,
+            // Without a type check, the result can be anything and the cost has no bound.
             result_type: Type::dynamic(),
             cost: u64::MAX,
         })
@@ -40,7 +41,9 @@ impl Environment {
     fn transitive_dependencies(&self, used: &[usize]) -> (Vec<usize>, usize) {
         let mut dependencies = used.to_vec();
         let mut max_depth = 0;
-        for program in used.iter().filter_map(|index| self.definitions.get(*index)?.program.as_ref().ok()) {
+        for definition in used.iter().filter_map(|index| self.definitions.get(*index)) {
+            // A variable that did not compile evaluates to its error, and so depends on nothing.
+            let Ok(program) = &definition.program else { continue };
             dependencies.extend(&program.dependencies);
             max_depth = max_depth.max(program.depth.min(MAX_DEPTH));
         }
@@ -56,8 +59,9 @@ impl Environment {
     pub fn compile(&self, text: &str) -> Result<Program, CompileError> {
         let program = self.parse(text)?;
         let expr = &program.expr;
-        let strict = check(expr, self, Strictness::Strict);
 
+        // The strict check runs in a lenient environment too, since its types give the result of an empty `sum`.
+        let strict = check(expr, self, Strictness::Strict);
         let mut empty_sums = EmptySums::new();
         if let Ok(typed) = &strict {
             typed.collect_empty_sums(&mut empty_sums);
@@ -105,5 +109,5 @@ fn check_constants(expr: &Expr, text: &str) -> Result<(), CompileError> {
     if !issues.is_empty() {
         return Err(CompileError::new(text, issues));
     }
-    constants::instantiate(expr).map(drop).map_err(|issue| CompileError::of_instantiation(text, issue))
+    constants::instantiate(expr).map_err(|issue| CompileError::of_instantiation(text, issue))
 }

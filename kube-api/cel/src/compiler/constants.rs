@@ -54,31 +54,61 @@ fn invalid_literal(call: &Expr) -> Option<CompileIssue> {
 }
 
 /// Evaluates the conversions of constants and compiles the constant patterns, as upstream does when it instantiates a
-/// program. Returns whether the whole expression is a constant.
-pub(crate) fn instantiate(expr: &Expr) -> Result<bool, CompileIssue> {
-    let operands = expr.operands();
-    let constants = operands.iter().map(|operand| instantiate(operand)).collect::<Result<Vec<_>, _>>()?;
-    let are_constants = !constants.contains(&false);
+/// program.
+pub(crate) fn instantiate(expr: &Expr) -> Result<(), CompileIssue> {
+    check_constants(expr)?;
+    Ok(())
+}
 
-    match (&expr.kind, operands.as_slice(), constants.as_slice()) {
-        (ExprKind::Constant(value), ..) => Ok(!matches!(value, Value::Format(_))),
-        (ExprKind::List(_) | ExprKind::Map(_) | ExprKind::IfPresent(_), ..) => Ok(are_constants),
-        (ExprKind::Call(function, _), ..) if are_constants && CONVERSIONS.contains(function) => {
-            evaluate(expr).map(|_| true)
+/// Checks the constants in an expression, innermost first. Returns whether the expression is itself a constant.
+fn check_constants(expr: &Expr) -> Result<bool, CompileIssue> {
+    let mut has_only_constants = true;
+    // The second operand is the pattern of a call, or the key of an index operation.
+    let mut constant_second = None;
+    for (position, operand) in expr.operands().into_iter().enumerate() {
+        let is_constant = check_constants(operand)?;
+        has_only_constants &= is_constant;
+        if is_constant && position == 1 {
+            constant_second = Some(operand);
         }
-        (ExprKind::Call(function, _), [_, pattern, ..], [_, true, ..]) if function.takes_pattern() => {
-            let Value::Text(text) = evaluate(pattern)? else { return Ok(false) };
-            Regex::new(&text)
-                .map(|_| false)
-                .map_err(|error| CompileIssue::new(pattern.offset, error.to_string()))
+    }
+
+    match &expr.kind {
+        // A named format is written as a call, which only this parser turns into a constant.
+        ExprKind::Constant(Value::Format(_)) => Ok(false),
+        ExprKind::Constant(_) => Ok(true),
+        ExprKind::List(_) | ExprKind::Map(_) | ExprKind::IfPresent(_) => Ok(has_only_constants),
+        ExprKind::Call(function, _) if has_only_constants && CONVERSIONS.contains(function) => {
+            evaluate(expr)?;
+            Ok(true)
         }
-        (ExprKind::Get(_), [_, key], [_, true]) => match evaluate(key)? {
-            Value::Text(_) | Value::Int(_) | Value::Uint(_) | Value::Double(_) | Value::Bool(_) => Ok(false),
-            other => {
-                Err(CompileIssue::new(key.offset, format!("invalid qualifier type: {}", other.type_name())))
+        ExprKind::Call(function, _) if function.takes_pattern() => {
+            if let Some(pattern) = constant_second {
+                check_pattern(pattern)?;
             }
-        },
+            Ok(false)
+        }
+        ExprKind::Get(_) => {
+            if let Some(key) = constant_second {
+                check_key(key)?;
+            }
+            Ok(false)
+        }
         _ => Ok(false),
+    }
+}
+
+fn check_pattern(pattern: &Expr) -> Result<(), CompileIssue> {
+    if let Value::Text(text) = evaluate(pattern)? {
+        Regex::new(&text).map_err(|error| CompileIssue::new(pattern.offset, error.to_string()))?;
+    }
+    Ok(())
+}
+
+fn check_key(key: &Expr) -> Result<(), CompileIssue> {
+    match evaluate(key)? {
+        Value::Text(_) | Value::Int(_) | Value::Uint(_) | Value::Double(_) | Value::Bool(_) => Ok(()),
+        other => Err(CompileIssue::new(key.offset, format!("invalid qualifier type: {}", other.type_name()))),
     }
 }
 

@@ -12,7 +12,7 @@ use kube_sched::{Phase, PodInfo, Simulation};
 
 use super::{Controllers, PodKey};
 use crate::plan::factory::lock;
-use crate::plan::owner::Owner;
+use crate::plan::owner::{Owner, Replacement};
 use crate::plan::owner_key::OwnerKey;
 use crate::plan::refusal::CreateError;
 
@@ -26,9 +26,16 @@ pub(super) struct Round<'a> {
 }
 
 impl Controllers {
+    /// Records each owner's pods, and the StatefulSets that wait for one of theirs to be placed.
+    pub(super) fn index_loaded_pods(&mut self, cluster: &Simulation) {
+        self.shared.loaded_pods.get_or_init(|| group_by_owner(cluster.all_pods()).into_iter().collect());
+
+        self.waiting = group_by_owner(cluster.pending().iter());
+        self.waiting.retain(|owner, _| owner.is_stateful_set());
+    }
+
     /// Lets each queued owner take one step.
     pub(super) fn reconcile_queued(&mut self, cluster: &mut Simulation) -> Changes {
-        self.shared.loaded_pods.get_or_init(|| group_by_owner(cluster.all_pods()).into_iter().collect());
         self.queue_unblocked_stateful_sets(cluster);
 
         let mut owners: Vec<OwnerKey> = std::mem::take(&mut self.queue).into_iter().collect();
@@ -48,8 +55,7 @@ impl Controllers {
 
     /// Warns if an added StatefulSet has pods that its controller would not have created yet. Loading creates them all.
     pub(super) fn warn_of_early_pods(&self, cluster: &mut Simulation) {
-        let Some(waiting) = &self.waiting else { return };
-        for (key, unplaced) in waiting {
+        for (key, unplaced) in &self.waiting {
             let is_ordered = self.added_owners.get(key).is_some_and(|owner| owner.is_ordered);
 
             // No pod has to wait for the last one.
@@ -67,14 +73,9 @@ impl Controllers {
 
     /// Queues the StatefulSets that were waiting for a pod that has a node by now.
     fn queue_unblocked_stateful_sets(&mut self, cluster: &Simulation) {
-        let waiting = self.waiting.get_or_insert_with(|| {
-            let mut pending = group_by_owner(cluster.pending().iter());
-            pending.retain(|owner, _| owner.is_stateful_set());
-            pending
-        });
-
         let snapshot = cluster.snapshot();
-        let unblocked = waiting.extract_if(.., |_, pods| pods.iter().any(|pod| snapshot.pod(pod).is_some()));
+        let unblocked =
+            self.waiting.extract_if(.., |_, pods| pods.iter().any(|pod| snapshot.pod(pod).is_some()));
         self.queue.extend(unblocked.map(|(owner, _)| owner));
     }
 
@@ -118,14 +119,14 @@ impl Controllers {
         owner: &Owner,
         pods: &[Arc<PodInfo>],
     ) -> Result<Option<String>, CreateError> {
-        let Some(workload) = &owner.workload else {
+        let Replacement::Controller { workload, may_delete } = &owner.replacement else {
             self.replace_with_copies(round, key)?;
             return Ok(None);
         };
 
         let step = self.plan_step(round.cluster, key, workload, pods)?;
         self.create_all(round, key, &step.create)?;
-        if owner.may_delete {
+        if *may_delete {
             self.delete_all(round, key, &step.delete, pods);
         }
         Ok(step.failure)
@@ -173,7 +174,7 @@ impl Controllers {
         let unplaced: Vec<PodKey> =
             pods.iter().filter(|pod| pod.node_name.is_none()).map(|pod| Arc::clone(&pod.key)).collect();
         if !unplaced.is_empty() {
-            self.waiting.get_or_insert_default().insert(key.clone(), unplaced);
+            self.waiting.insert(key.clone(), unplaced);
         }
     }
 

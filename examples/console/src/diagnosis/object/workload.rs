@@ -32,7 +32,7 @@ pub(crate) struct Workload {
     /// The lowest ordinal that a StatefulSet's rolling update replaces.
     pub(crate) partition: usize,
     /// The name of a StatefulSet's governing Service.
-    pub(crate) service_name: String,
+    pub(crate) service_name: Option<String>,
     /// The ControllerRevision of a StatefulSet's current template.
     pub(crate) update_revision: Option<String>,
     /// The names of a StatefulSet's `volumeClaimTemplates`.
@@ -62,7 +62,7 @@ impl Workload {
             is_paused: false,
             updates_on_delete: false,
             partition: 0,
-            service_name: String::new(),
+            service_name: None,
             update_revision: None,
             claim_templates: Vec::new(),
         }
@@ -146,7 +146,7 @@ impl From<StatefulSet> for Workload {
             conditions: status.conditions.items().iter().map(Condition::from).collect(),
             updates_on_delete: strategy.type_.as_deref() == Some("OnDelete"),
             partition: count(&rolling_update.partition),
-            service_name: spec.service_name.unwrap_or_default(),
+            service_name: spec.service_name.filter(|name| !name.is_empty()),
             update_revision: status.update_revision,
             claim_templates: claims.iter().map(|claim| claim.name().to_owned()).collect(),
             ..Self::new(STATEFUL_SET, set.metadata, spec.template)

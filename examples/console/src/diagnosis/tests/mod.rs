@@ -143,7 +143,7 @@ fn reply(cluster: &Value, query: &request::RequestQuery) -> request::Reply {
     let reply = cluster["replies"].get(&url).expect(&url);
     request::Reply {
         status: reply[0].as_u64().unwrap() as u16,
-        location: text(&reply[1]).into(),
+        location: reply[1].as_str().map(str::to_owned),
         certificate: None,
     }
 }
@@ -168,9 +168,11 @@ fn answer(cluster: &Value, query: &Query) -> Option<Vec<Value>> {
     }
     let selector = LabelSelector::parse(&query.labels).unwrap();
     let matches = |it: &&Value| {
-        it["kind"] == query.kind.name
-            && (query.name.is_empty() || it["metadata"]["name"] == query.name)
-            && selector.matches_object(&it["metadata"]["labels"])
+        let has_name = match &query.extent {
+            super::Extent::Named(name) => it["metadata"]["name"] == name.as_str(),
+            super::Extent::FirstPage | super::Extent::FirstObject => true,
+        };
+        it["kind"] == query.kind.name && has_name && selector.matches_object(&it["metadata"]["labels"])
     };
     Some(cluster.as_object().unwrap().values().filter(matches).cloned().collect())
 }

@@ -94,12 +94,14 @@ impl<'t> CostEstimator<'t> {
         let operands = Estimate::costing(total_cost(parts));
         let first = parts.first().copied().unwrap_or_default();
         match (&typed.expr.kind, parts) {
+            // These two are constants only here. A type is written as an identifier, and a named format as a call.
             (Node::Constant(Value::Type(_)), _) => self.identifier(None),
             (Node::Constant(Value::Format(_)), _) => Estimate::costing(1),
             (Node::Constant(value), _) => Estimate { size: Some(Size::of_literal(value)), ..operands },
             (Node::Global(index), _) => {
                 self.identifier(self.environment.variables.get(*index).map(|(_, ty)| ty))
             }
+            // `variables.NAME` is an identifier and a field selection.
             (Node::Defined(_), _) => Estimate::costing(2),
             (Node::Variable(index), _) => {
                 let local = self.locals.get(*index).copied().unwrap_or_default();
