@@ -83,8 +83,8 @@ impl EtcdStore {
     }
 
     /// Converts a gRPC status to an error, fetching the compaction or current revision that the status omits.
-    async fn status_to_error(&self, status: Status, revision: Revision, lease: i64) -> Error {
-        match encode::error(&status, revision, lease) {
+    async fn status_to_error(&self, status: Status, context: ErrorContext) -> Error {
+        match encode::error(&status, context.revision, context.lease) {
             Error::Compacted { .. } => match self.fetch_compact_revision().await {
                 Ok(compacted) => Error::Compacted { compacted },
                 Err(error) => error,
@@ -166,6 +166,23 @@ impl EtcdStore {
             self.router.fail_over(member);
         }
         unavailable(status.clone())
+    }
+}
+
+/// The details of a request that this crate's errors name and etcd's omit. Those that do not apply are 0.
+#[derive(Debug, Default, Clone, Copy)]
+struct ErrorContext {
+    revision: Revision,
+    lease: i64,
+}
+
+impl ErrorContext {
+    fn for_revision(revision: Revision) -> Self {
+        Self { revision, ..Self::default() }
+    }
+
+    fn for_lease(lease: i64) -> Self {
+        Self { lease, ..Self::default() }
     }
 }
 
@@ -295,22 +312,22 @@ impl EtcdWatch {
 #[async_trait]
 impl Store for EtcdStore {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
-        let requested = request.revision().unwrap_or(0);
+        let context = request.revision().map(ErrorContext::for_revision).unwrap_or_default();
         match self.read(request).await {
             Ok(response) => Ok(encode::range_response(response, 0)),
-            Err(status) => Err(Box::pin(self.status_to_error(status, requested, 0)).await),
+            Err(status) => Err(Box::pin(self.status_to_error(status, context)).await),
         }
     }
 
     async fn txn(&self, request: TxnRequest) -> Result<TxnResponse> {
-        let lease = first_lease(&request);
+        let context = first_lease(&request).map(ErrorContext::for_lease).unwrap_or_default();
         let request = encode_grpc_message(&encode::txn_request(request));
         match self.router.write(|member| member.unary::<pb::TxnResponse>(TXN_PATH, request)).await {
             Ok(response) => {
                 let at = encode::revision(response.header.as_ref());
                 Ok(encode::txn_response(response, at))
             }
-            Err(status) => Err(Box::pin(self.status_to_error(status, 0, lease)).await),
+            Err(status) => Err(Box::pin(self.status_to_error(status, context)).await),
         }
     }
 
@@ -365,22 +382,22 @@ impl Store for EtcdStore {
         let request = pb::CompactionRequest { revision, physical: false };
         match self.router.write(|member| async move { KvClient::new(member).compact(request).await }).await {
             Ok(_) => Ok(()),
-            Err(status) => Err(self.status_to_error(status, revision, 0).await),
+            Err(status) => Err(self.status_to_error(status, ErrorContext::for_revision(revision)).await),
         }
     }
 
     async fn lease(&self, request: LeaseRequest) -> Result<LeaseResponse> {
         request.validate()?;
-        let id = match request {
+        let context = match request {
             LeaseRequest::Grant { id, .. }
             | LeaseRequest::Revoke { id }
             | LeaseRequest::KeepAlive { id }
-            | LeaseRequest::TimeToLive { id } => id,
-            LeaseRequest::List => 0,
+            | LeaseRequest::TimeToLive { id } => ErrorContext::for_lease(id),
+            LeaseRequest::List => ErrorContext::default(),
         };
         match self.router.write(|member| lease_call(member, request)).await {
             Ok(response) => response,
-            Err(status) => Err(self.status_to_error(status, 0, id).await),
+            Err(status) => Err(self.status_to_error(status, context).await),
         }
     }
 
@@ -421,17 +438,12 @@ impl Maintenance for EtcdStore {
     }
 }
 
-/// Returns the first lease that a put of the transaction uses, or 0. etcd's error for a missing lease does not
-/// name it.
-fn first_lease(request: &TxnRequest) -> i64 {
-    for op in request.success.iter().chain(&request.failure) {
-        if let crate::Op::Put(put) = op
-            && put.lease != 0
-        {
-            return put.lease;
-        }
-    }
-    0
+/// Returns the first lease that a put of the transaction uses. etcd's error for a missing lease does not name it.
+fn first_lease(request: &TxnRequest) -> Option<i64> {
+    request.success.iter().chain(&request.failure).find_map(|op| match op {
+        crate::Op::Put(put) if put.lease != 0 => Some(put.lease),
+        _ => None,
+    })
 }
 
 fn from_seconds(seconds: i64) -> Duration {

@@ -59,7 +59,7 @@ impl MvccState {
 
     /// Skips ahead to `revision` and frees all history. Every write so far must be visible.
     pub(crate) fn raise_revision(&mut self, revision: Revision) -> Result<()> {
-        if revision >= Revision::MAX / 2 {
+        if revision >= Self::RAISED_REVISION_LIMIT {
             return Err(Error::FutureRevision { requested: revision, current: self.head });
         }
 

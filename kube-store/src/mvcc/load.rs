@@ -11,6 +11,9 @@ use super::{MvccChange, MvccState};
 use crate::engine::{Engine, has_prefix};
 use crate::{Error, KeyValue, Result, Revision};
 
+/// The key under which a Raft member stores its cluster and member IDs.
+const RAFT_IDENTITY_KEY: &[u8] = b"ri";
+
 impl MvccState {
     /// The sorted key prefixes of the MVCC data in an engine. A Raft member stores its own records under
     /// other prefixes.
@@ -20,7 +23,7 @@ impl MvccState {
     /// Loads the state from `engine`. Lease TTLs restart, and deletions that a compaction had not finished
     /// before a crash are queued.
     pub(crate) fn load(engine: &dyn Engine, now: Instant) -> Result<Self> {
-        if has_prefix(engine, b"ri") {
+        if has_prefix(engine, RAFT_IDENTITY_KEY) {
             let reason = "the data belongs to a member of a Raft cluster: start it as that member, with \
                 --force-new-cluster if the others are lost for good";
             return Err(Error::Unavailable { reason: reason.into() });
@@ -179,7 +182,8 @@ impl StateLoader {
         state.staged_revision = state.head;
         state.unpacked = Some(PackCursor::default());
         if !self.has_format {
-            if state.head > 1 {
+            // Only a store that was never written to may lack the record, and it gets one with its first batch.
+            if state.head > MvccState::INITIAL_REVISION {
                 return Err(Error::corrupt("format record is missing"));
             }
             state.queue_change(MvccChange::Format);

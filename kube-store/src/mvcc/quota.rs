@@ -25,6 +25,19 @@ pub(crate) struct LiveQuota {
     pub(crate) keys: u64,
 }
 
+/// The reason why a put may use the reserve of a [`LiveQuota`], which decides how much of it the put gets.
+#[derive(Debug, Clone, Copy)]
+enum ReserveClaim {
+    /// The key has one of [`Config::quota_reserve_prefixes`].
+    ReservedPrefix,
+    /// The put updates a key, and the new value is not marked for deletion.
+    Update,
+    /// The put marks a value for deletion, and adds little else.
+    DeletionMark,
+    /// Any other update whose new value is marked for deletion.
+    UpdateDuringDeletion,
+}
+
 /// The net growth of the keys and values since they exceeded the quota, in bytes.
 #[derive(Debug, Default)]
 pub(super) struct ReserveUsage {
@@ -102,23 +115,39 @@ impl MvccState {
     /// it, and each can still delete what it has.
     fn fits_in_reserve(&self, put: &PutRequest, growth: u64, config: &Config) -> bool {
         let reserve = config.live_reserve();
-        let is_marked = config.is_marked_for_deletion;
-        let total = self.reserve_usage.as_ref().map_or(0, |usage| usage.total);
-        let owned = self.reserve_usage.as_ref().map_or(0, |usage| usage.of_owner(&put.key));
+        let usage = self.reserve_usage.as_ref();
+        let total = growth.saturating_add_signed(usage.map_or(0, |usage| usage.total));
+        let owned = growth.saturating_add_signed(usage.map_or(0, |usage| usage.of_owner(&put.key)));
 
-        let share = match self.at(&put.key, self.head) {
-            _ if has_reserve_prefix(put, config) => reserve / 2,
-            // Other keys can only be updated, and only by a little.
+        let owner_share = match self.reserve_claim(put, growth, config) {
             None => return false,
-            Some(_) if growth > MAX_RESERVE_GROWTH => return false,
-            Some(_) if !is_marked(&put.value) => reserve / 4,
             // The mark for deletion itself, which is how space is freed, has an allowance of its own.
-            Some(old) if growth <= SMALL_GROWTH && !is_marked(&old.value()) => {
-                return growth.saturating_add_signed(total) <= reserve + self.keys * MARK_BYTES_PER_KEY;
-            }
-            Some(_) => reserve / 2,
+            Some(ReserveClaim::DeletionMark) => return total <= reserve + self.keys * MARK_BYTES_PER_KEY,
+            Some(ReserveClaim::Update) => reserve / 4,
+            // These have room left after ordinary updates have used up the owner's smaller share.
+            Some(ReserveClaim::ReservedPrefix | ReserveClaim::UpdateDuringDeletion) => reserve / 2,
         };
-        growth.saturating_add_signed(total) <= reserve && growth.saturating_add_signed(owned) <= share
+        total <= reserve && owned <= owner_share
+    }
+
+    /// Returns the reason why a put may use the reserve, if it has one.
+    fn reserve_claim(&self, put: &PutRequest, growth: u64, config: &Config) -> Option<ReserveClaim> {
+        if has_reserve_prefix(put, config) {
+            return Some(ReserveClaim::ReservedPrefix);
+        }
+
+        // Other keys can only be updated, and only by a little.
+        let old = self.at(&put.key, self.head)?;
+        if growth > MAX_RESERVE_GROWTH {
+            return None;
+        }
+
+        let is_marked = config.is_marked_for_deletion;
+        if !is_marked(&put.value) {
+            return Some(ReserveClaim::Update);
+        }
+        let only_adds_mark = growth <= SMALL_GROWTH && !is_marked(&old.value());
+        Some(if only_adds_mark { ReserveClaim::DeletionMark } else { ReserveClaim::UpdateDuringDeletion })
     }
 
     /// Starts counting who uses the reserve once the store exceeds `quota`, and stops once it is below it again.

@@ -21,6 +21,20 @@ use crate::{Error, KeyValue, Result, Revision};
 
 const FORMAT_VERSION: i64 = 2;
 
+/// The first byte of a key, which tells the kinds of entries apart.
+mod tag {
+    pub(super) const FORMAT: u8 = b'f';
+    pub(super) const LEASE: u8 = b'l';
+    pub(super) const COMPACTION: u8 = b'm';
+    /// The entries of a Raft member, which are not part of the MVCC state.
+    pub(super) const RAFT: u8 = b'r';
+    pub(super) const METADATA: u8 = b's';
+    pub(super) const VERSION: u8 = b'v';
+}
+
+/// The bytes of a version's entry beside its key and value: three numbers, the key length and the checksum.
+const VERSION_FIELDS_LEN: usize = 3 * size_of::<i64>() + 2 * size_of::<u32>();
+
 /// Values shorter than this are copied on load, because sharing the buffer would retain too much overhead
 /// from the rest of the entry.
 const COPY_THRESHOLD: usize = 512;
@@ -76,10 +90,12 @@ impl MvccChange {
     /// Encodes the change into an engine batch.
     pub(crate) fn encode(&self, batch: &mut Batch) {
         match self {
-            Self::Format => put_with_checksum(batch, b"f", |buffer| buffer.put_i64(FORMAT_VERSION)),
+            Self::Format => put_with_checksum(batch, &[tag::FORMAT], |buffer| buffer.put_i64(FORMAT_VERSION)),
             Self::Write { sub, kv } => encode_version(kv, *sub, batch),
             Self::Drop { revision, sub } => batch.delete(&version_key(*revision, *sub)),
-            Self::Compact { revision } => put_with_checksum(batch, b"m", |buffer| buffer.put_i64(*revision)),
+            Self::Compact { revision } => {
+                put_with_checksum(batch, &[tag::COMPACTION], |buffer| buffer.put_i64(*revision))
+            }
             Self::Grant { id, ttl, left } => put_with_checksum(batch, &lease_key(*id), |buffer| {
                 put_millis(buffer, *ttl);
                 if let Some(left) = left {
@@ -88,7 +104,7 @@ impl MvccChange {
             }),
             Self::Revoke { id } => batch.delete(&lease_key(*id)),
             Self::Record { key, value } => {
-                let key = [b"s", key.as_ref()].concat();
+                let key = [&[tag::METADATA][..], &key[..]].concat();
                 match value {
                     Some(value) => put_with_checksum(batch, &key, |buffer| buffer.extend_from_slice(value)),
                     None => batch.delete(&key),
@@ -110,7 +126,7 @@ impl MvccChange {
         let Some(length) = value.len().checked_sub(size_of::<u32>()) else { return Err(malformed(key)) };
         value.truncate(length);
 
-        if key.starts_with(b"f") {
+        if key.starts_with(&[tag::FORMAT]) {
             return match take_i64(&mut value.as_ref()) {
                 Some(FORMAT_VERSION) => Ok(Self::Format),
                 Some(other) => Err(Error::corrupt(format!(
@@ -125,7 +141,7 @@ impl MvccChange {
 
 /// Returns the error for an entry that is not one of the MVCC state's.
 fn malformed(key: &[u8]) -> Error {
-    if key.starts_with(b"r") {
+    if key.starts_with(&[tag::RAFT]) {
         return Error::ForeignData { owner: "a member of a Raft group: start it as that member".into() };
     }
     Error::corrupt(format!("malformed entry {}", key.escape_ascii()))
@@ -157,15 +173,15 @@ pub(crate) fn checksum(key: &[u8], value: &[u8]) -> [u8; 4] {
 fn decode_body(key: &[u8], body: Bytes) -> Option<MvccChange> {
     let (kind, mut key) = key.split_first()?;
     let mut value = body.as_ref();
-    match kind {
-        b'l' => {
+    match *kind {
+        tag::LEASE => {
             let id = take_i64(&mut key)?;
             let ttl = take_millis(&mut value)?;
             Some(MvccChange::Grant { id, ttl, left: take_millis(&mut value) })
         }
-        b'm' => Some(MvccChange::Compact { revision: take_i64(&mut value)? }),
-        b's' => Some(MvccChange::Record { key: Bytes::copy_from_slice(key), value: Some(body) }),
-        b'v' => {
+        tag::COMPACTION => Some(MvccChange::Compact { revision: take_i64(&mut value)? }),
+        tag::METADATA => Some(MvccChange::Record { key: Bytes::copy_from_slice(key), value: Some(body) }),
+        tag::VERSION => {
             let mod_revision = take_i64(&mut key)?;
             let sub = take_u32(&mut key)?;
             Some(MvccChange::Write { sub, kv: decode_kv(mod_revision, body)? })
@@ -175,14 +191,14 @@ fn decode_body(key: &[u8], body: Bytes) -> Option<MvccChange> {
 }
 
 fn version_key(revision: Revision, sub: u32) -> [u8; 13] {
-    let mut key = [b'v'; 13];
+    let mut key = [tag::VERSION; 13];
     key[1..9].copy_from_slice(&revision.to_be_bytes());
     key[9..].copy_from_slice(&sub.to_be_bytes());
     key
 }
 
 fn lease_key(id: i64) -> [u8; 9] {
-    let mut key = [b'l'; 9];
+    let mut key = [tag::LEASE; 9];
     key[1..].copy_from_slice(&id.to_be_bytes());
     key
 }
@@ -196,7 +212,7 @@ fn take_millis(bytes: &mut &[u8]) -> Option<Duration> {
 }
 
 fn encode_kv(kv: &KeyValue, buffer: &mut Vec<u8>) {
-    buffer.reserve(32 + kv.bytes());
+    buffer.reserve(VERSION_FIELDS_LEN + kv.bytes());
     for number in [kv.version, kv.create_revision, kv.lease] {
         buffer.extend_from_slice(&number.to_be_bytes());
     }

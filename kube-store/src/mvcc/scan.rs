@@ -101,13 +101,17 @@ impl RangeScan {
 
     /// Whether the request is a plain page: it has a limit, returns keys, and has no sorting or revision filters.
     fn is_page(&self) -> bool {
-        let RangeRequest { min_mod_revision, max_mod_revision, .. } = self.request;
-        let RangeRequest { min_create_revision, max_create_revision, .. } = self.request;
-        self.max_keys < usize::MAX
-            && self.request.content != RangeContent::CountOnly
-            && [min_mod_revision, max_mod_revision, min_create_revision, max_create_revision] == [0; 4]
+        let request = &self.request;
+        // Only an unsorted request with a limit has a maximum.
+        let stops_early = self.max_keys < usize::MAX;
+        let filters_revisions = request.min_mod_revision != 0
+            || request.max_mod_revision != 0
+            || request.min_create_revision != 0
+            || request.max_create_revision != 0;
+        stops_early && request.content != RangeContent::CountOnly && !filters_revisions
     }
 
+    /// Returns the number of keys in the range. With a cached count, the scan has not visited all of them.
     fn count(&self) -> u64 {
         self.cached_count.unwrap_or(self.count)
     }

@@ -50,6 +50,8 @@ pub(crate) struct MvccState {
 impl MvccState {
     /// The revision of an empty store, as in etcd.
     pub(crate) const INITIAL_REVISION: Revision = 1;
+    /// A store can only skip ahead to a revision below this, so that enough remain for later writes.
+    pub(super) const RAISED_REVISION_LIMIT: Revision = Revision::MAX / 2;
 
     /// Creates an empty state. `durable` says whether a driver collects its changes, as with
     /// [`MvccState::take_changes`].
@@ -178,7 +180,7 @@ impl MvccState {
     /// Returns the current revision plus `by`, unless that leaves too few revisions for later writes.
     #[cfg(any(feature = "raft", feature = "server"))]
     pub(crate) fn bumped_revision(&self, by: u64) -> Result<Revision> {
-        let bumped = self.head.checked_add_unsigned(by).filter(|to| *to < Revision::MAX / 2);
+        let bumped = self.head.checked_add_unsigned(by).filter(|to| *to < Self::RAISED_REVISION_LIMIT);
         bumped.ok_or(Error::FutureRevision { requested: Revision::MAX, current: self.head })
     }
 
@@ -251,7 +253,11 @@ impl MvccState {
             usage.add(&key, added.cast_signed() - replaced.cast_signed());
         }
 
-        self.keys = self.keys + u64::from(live) - u64::from(prev.is_some());
+        if live && prev.is_none() {
+            self.keys += 1;
+        } else if !live && prev.is_some() {
+            self.keys -= 1;
+        }
         self.leases.reattach(&key, prev.as_ref().map_or(0, |kv| kv.lease), lease);
         prev
     }

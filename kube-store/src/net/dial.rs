@@ -54,13 +54,14 @@ impl DialTarget {
 
     /// Opens a connection, including the TLS handshake if configured.
     pub(crate) async fn connect(self) -> io::Result<Box<dyn AsyncByteStream>> {
-        let stream: Box<dyn AsyncByteStream> = match &self.dialer {
-            _ if self.is_unix_socket => Box::new(UnixStream::connect(&self.address).await?),
-            None => Box::new(kube_shared_transport::connect(&self.address).await?),
-            Some(dialer) => {
-                let (host, port) = self.address.rsplit_once(':').ok_or(io::ErrorKind::InvalidInput)?;
-                Box::new(dialer.dial(host, port.parse().map_err(io::Error::other)?).await?)
-            }
+        let stream: Box<dyn AsyncByteStream> = if self.is_unix_socket {
+            // A custom dialer takes a host and a port, so it does not apply to a socket path.
+            Box::new(UnixStream::connect(&self.address).await?)
+        } else if let Some(dialer) = &self.dialer {
+            let (host, port) = self.address.rsplit_once(':').ok_or(io::ErrorKind::InvalidInput)?;
+            Box::new(dialer.dial(host, port.parse().map_err(io::Error::other)?).await?)
+        } else {
+            Box::new(kube_shared_transport::connect(&self.address).await?)
         };
         Ok(match self.tls {
             None => stream,

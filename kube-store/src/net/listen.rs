@@ -145,30 +145,36 @@ async fn accept(
         let stream = match listener.accept(keepalive).await {
             Ok(stream) => stream,
             Err(error) => {
-                if !std::mem::replace(&mut is_failing, true) {
+                // Warn once for a series of failures, not at every retry.
+                if !is_failing {
                     tracing::warn!(%error, "failed to accept a connection, trying again until it works");
                 }
+                is_failing = true;
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
                 continue;
             }
         };
         is_failing = false;
-        match &tls {
-            None => {
-                let connection = AcceptedConnection::new(stream, ClientIdentity::default(), traffic.clone());
+
+        let Some(tls) = &tls else {
+            let connection = AcceptedConnection::new(stream, ClientIdentity::default(), traffic.clone());
+            // Sending fails only if the server has stopped, which also ends this loop.
+            let _ = sender.send(Ok(connection)).await;
+            continue;
+        };
+
+        // Each handshake has its own task, so that a slow client does not delay the others.
+        let Ok(permit) = handshakes.clone().acquire_owned().await else { return };
+        let config = tls.borrow().clone();
+        let sender = sender.clone();
+        let traffic = traffic.clone();
+        tokio::spawn(async move {
+            if let Some(connection) = tls_handshake(stream, config, traffic).await {
+                // If the server has stopped meanwhile, the connection is dropped.
                 let _ = sender.send(Ok(connection)).await;
             }
-            Some(tls) => {
-                let Ok(permit) = handshakes.clone().acquire_owned().await else { return };
-                let (config, sender, traffic) = (tls.borrow().clone(), sender.clone(), traffic.clone());
-                tokio::spawn(async move {
-                    if let Some(connection) = tls_handshake(stream, config, traffic).await {
-                        let _ = sender.send(Ok(connection)).await;
-                    }
-                    drop(permit);
-                });
-            }
-        }
+            drop(permit);
+        });
     }
 }
 
@@ -217,6 +223,9 @@ async fn tls_handshake(
             tracing::debug!(%error, "TLS handshake failed");
             None
         }
-        Err(_) => None,
+        Err(_) => {
+            tracing::debug!("TLS handshake timed out");
+            None
+        }
     }
 }

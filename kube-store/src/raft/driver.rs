@@ -394,6 +394,7 @@ impl RaftTask {
             return Ok(());
         }
         if let Some(left) = self.pending.flushes.checked_sub(1) {
+            // Freeing compacted revisions queues further deletes, so the count starts over until that is done.
             self.pending.flushes = if self.core.is_sweeping() { FLUSHES_BEFORE_DEFRAGMENT } else { left };
             self.core.flush_and_truncate();
             return Ok(());
@@ -405,9 +406,12 @@ impl RaftTask {
         self.engine = Some(engine);
 
         let outcome = match more.map_err(Error::storage) {
+            // The engine has more steps to take, so the callers keep waiting.
             Ok(true) => return Ok(()),
-            Err(error) if !can_retry_commit => return Err(error),
-            outcome => outcome.map(drop),
+            Ok(false) => Ok(()),
+            // An engine that can still commit fails only the defragmentation. Any other stops the member.
+            Err(error) if can_retry_commit => Err(error),
+            Err(error) => return Err(error),
         };
         for caller in self.pending.defragments.drain(..) {
             // Ignore a failed send of the result: the caller may have stopped waiting.

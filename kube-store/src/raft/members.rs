@@ -140,22 +140,30 @@ fn decode_member(r: &mut RecordReader) -> Result<MemberInfo> {
     })
 }
 
+/// The byte that tells membership changes apart. Logs on disk contain it, so a value is never reused.
+mod tag {
+    pub(super) const ADD: u8 = 0;
+    pub(super) const PROMOTE: u8 = 1;
+    pub(super) const UPDATE: u8 = 2;
+    pub(super) const REMOVE: u8 = 3;
+}
+
 pub(super) fn encode_change(w: &mut RecordWriter, change: &MemberChange) {
     match change {
         MemberChange::Add(member) => {
-            w.u8(0);
+            w.u8(tag::ADD);
             encode_member(w, member);
         }
         MemberChange::Promote(id) => {
-            w.u8(1);
+            w.u8(tag::PROMOTE);
             w.u64(*id);
         }
         MemberChange::Update(member) => {
-            w.u8(2);
+            w.u8(tag::UPDATE);
             encode_member(w, member);
         }
         MemberChange::Remove(id) => {
-            w.u8(3);
+            w.u8(tag::REMOVE);
             w.u64(*id);
         }
     }
@@ -163,10 +171,10 @@ pub(super) fn encode_change(w: &mut RecordWriter, change: &MemberChange) {
 
 pub(super) fn decode_change(r: &mut RecordReader) -> Result<MemberChange> {
     Ok(match r.u8()? {
-        0 => MemberChange::Add(decode_member(r)?),
-        1 => MemberChange::Promote(r.u64()?),
-        2 => MemberChange::Update(decode_member(r)?),
-        3 => MemberChange::Remove(r.u64()?),
+        tag::ADD => MemberChange::Add(decode_member(r)?),
+        tag::PROMOTE => MemberChange::Promote(r.u64()?),
+        tag::UPDATE => MemberChange::Update(decode_member(r)?),
+        tag::REMOVE => MemberChange::Remove(r.u64()?),
         _ => return Err(malformed_record()),
     })
 }

@@ -30,6 +30,12 @@ const PREFIX: u8 = b'r';
 const INSTALL_MARKER_KEY: &[u8] = b"rs";
 /// The key of the record that holds the position up to which an interrupted snapshot install lost the log.
 const LOST_POSITION_KEY: &[u8] = b"ro";
+const APPLIED_KEY: &[u8] = b"ra";
+const HARD_STATE_KEY: &[u8] = b"rh";
+const IDENTITY_KEY: &[u8] = b"ri";
+const TRUNCATED_POSITION_KEY: &[u8] = b"rt";
+/// The start of a log entry's key, which its index follows.
+const ENTRY_PREFIX: &[u8] = b"re";
 
 /// A position in the Raft log, ordered by term and then by index.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,14 +67,14 @@ pub(super) struct PersistedRaftState {
 }
 
 pub(super) fn put_identity(batch: &mut Batch, cluster: u64, member: u64) {
-    put(batch, b"ri", |w| {
+    put(batch, IDENTITY_KEY, |w| {
         w.u64(cluster);
         w.u64(member);
     });
 }
 
 pub(super) fn put_hard_state(batch: &mut Batch, hard: &HardState) {
-    put(batch, b"rh", |w| {
+    put(batch, HARD_STATE_KEY, |w| {
         w.u64(hard.term);
         w.u64(hard.vote);
         w.u64(hard.commit);
@@ -96,11 +102,11 @@ pub(super) fn delete_lost_position(batch: &mut Batch) {
 }
 
 pub(super) fn put_truncated(batch: &mut Batch, at: LogPosition) {
-    put(batch, b"rt", |w| put_position(w, at));
+    put(batch, TRUNCATED_POSITION_KEY, |w| put_position(w, at));
 }
 
 pub(super) fn put_applied(batch: &mut Batch, applied: &AppliedState) {
-    put(batch, b"ra", |w| encode_applied(w, applied));
+    put(batch, APPLIED_KEY, |w| encode_applied(w, applied));
 }
 
 pub(super) fn put_entry(batch: &mut Batch, entry: &Entry) {
@@ -151,9 +157,10 @@ fn take_position(r: &mut RecordReader) -> Result<LogPosition> {
 }
 
 fn entry_key(index: u64) -> [u8; 10] {
-    let mut key = [b'e'; 10];
-    key[0] = PREFIX;
-    key[2..].copy_from_slice(&index.to_be_bytes());
+    let mut key = [0; 10];
+    let (prefix, suffix) = key.split_at_mut(ENTRY_PREFIX.len());
+    prefix.copy_from_slice(ENTRY_PREFIX);
+    suffix.copy_from_slice(&index.to_be_bytes());
     key
 }
 
@@ -187,7 +194,7 @@ pub(super) fn load(engine: &dyn Engine) -> Result<PersistedRaftState> {
 /// Returns the keys of all log entries and store records, which an interrupted snapshot install invalidates.
 pub(super) fn stale_keys(engine: &dyn Engine) -> Result<Vec<Bytes>> {
     let mut keys = Vec::new();
-    for prefix in [&[b"re".as_slice()], STORE_PREFIXES.as_slice()].concat() {
+    for prefix in [[ENTRY_PREFIX].as_slice(), STORE_PREFIXES.as_slice()].concat() {
         scan(engine, prefix, |key, _| {
             keys.push(Bytes::copy_from_slice(key));
             Ok(())
@@ -199,14 +206,14 @@ pub(super) fn stale_keys(engine: &dyn Engine) -> Result<Vec<Bytes>> {
 /// Reads the cluster ID and member ID from disk.
 pub(super) fn identity(engine: &dyn Engine) -> Result<Option<(u64, u64)>> {
     let mut loaded = PersistedRaftState::default();
-    scan(engine, b"ri", |key, value| loaded.add(key, value))?;
+    scan(engine, IDENTITY_KEY, |key, value| loaded.add(key, value))?;
     Ok(loaded.identity)
 }
 
 /// Reads the membership as of the last applied entry.
 pub(super) fn members(engine: &dyn Engine) -> Result<Membership> {
     let mut loaded = PersistedRaftState::default();
-    scan(engine, b"ra", |key, value| loaded.add(key, value))?;
+    scan(engine, APPLIED_KEY, |key, value| loaded.add(key, value))?;
     Ok(loaded.applied.members)
 }
 
@@ -225,24 +232,21 @@ fn scan(engine: &dyn Engine, prefix: &[u8], mut visit: impl FnMut(&[u8], Bytes) 
 impl PersistedRaftState {
     fn add(&mut self, key: &[u8], value: Bytes) -> Result<()> {
         let mut r = RecordReader::verified_with_prefix(key, value)?;
-        let kind = match key {
-            [_, b'e', index @ ..] => {
-                let index = index.try_into().map_err(|_| malformed_record())?;
-                return self.add_entry(u64::from_be_bytes(index), r);
-            }
-            [_, kind] => *kind,
-            _ => return Err(malformed_record()),
-        };
-        match kind {
-            b'a' => self.applied = decode_applied(&mut r)?,
-            b'h' => {
+        if let Some(index) = key.strip_prefix(ENTRY_PREFIX) {
+            let index = index.try_into().map_err(|_| malformed_record())?;
+            return self.add_entry(u64::from_be_bytes(index), r);
+        }
+
+        match key {
+            APPLIED_KEY => self.applied = decode_applied(&mut r)?,
+            HARD_STATE_KEY => {
                 self.hard_state =
                     HardState { term: r.u64()?, vote: r.u64()?, commit: r.u64()?, ..HardState::default() }
             }
-            b'i' => self.identity = Some((r.u64()?, r.u64()?)),
-            b'o' => self.lost = Some(take_position(&mut r)?),
-            b's' => self.interrupted_install = Some(take_position(&mut r)?),
-            b't' => self.truncated = take_position(&mut r)?,
+            IDENTITY_KEY => self.identity = Some((r.u64()?, r.u64()?)),
+            LOST_POSITION_KEY => self.lost = Some(take_position(&mut r)?),
+            INSTALL_MARKER_KEY => self.interrupted_install = Some(take_position(&mut r)?),
+            TRUNCATED_POSITION_KEY => self.truncated = take_position(&mut r)?,
             _ => return Err(malformed_record()),
         }
         r.end()

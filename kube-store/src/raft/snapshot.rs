@@ -94,15 +94,26 @@ impl SnapshotEncoder {
     }
 }
 
+/// The part of a snapshot that its decoder reads next.
+#[derive(Debug, PartialEq, Eq)]
+enum NextPart {
+    /// The version and the applied state.
+    Head,
+    /// A record's key, or the empty field that begins the trailer.
+    Key,
+    /// The value of the record with this key.
+    Value(Bytes),
+    Checksum,
+}
+
 /// Decodes snapshot chunks into a store state.
 pub(super) struct SnapshotDecoder {
     /// Received bytes that do not form a complete field yet.
     buffer: BytesMut,
     checksum: Hasher,
-    applied: Option<AppliedState>,
-    key: Option<Bytes>,
+    next: NextPart,
+    applied: AppliedState,
     loader: StateLoader,
-    ended: bool,
     max_record_bytes: usize,
 }
 
@@ -112,10 +123,9 @@ impl SnapshotDecoder {
         Self {
             buffer: BytesMut::new(),
             checksum: Hasher::new(),
-            applied: None,
-            key: None,
+            next: NextPart::Head,
+            applied: AppliedState::default(),
             loader: StateLoader::new(now),
-            ended: false,
             max_record_bytes,
         }
     }
@@ -123,23 +133,29 @@ impl SnapshotDecoder {
     /// Decodes the next chunk. Fails on invalid data.
     pub(super) fn add(&mut self, bytes: &[u8]) -> Result<()> {
         self.buffer.extend_from_slice(bytes);
-        while !self.ended && self.decode_field()? {}
-        if self.ended && self.buffer.len() > U32_BYTES { Err(malformed_record()) } else { Ok(()) }
+        while self.next != NextPart::Checksum {
+            if !self.decode_field()? {
+                return Ok(());
+            }
+        }
+
+        // Nothing may follow the checksum.
+        if self.buffer.len() > U32_BYTES { Err(malformed_record()) } else { Ok(()) }
     }
 
     /// Returns the applied state and the store state. Fails if the snapshot is incomplete or its checksum is wrong.
     pub(super) fn finish(mut self) -> Result<(AppliedState, MvccState)> {
-        let applied = self.applied.take().ok_or_else(malformed_record)?;
-        if !self.ended || self.buffer.try_get_u32().ok() != Some(self.checksum.finalize()) {
+        if self.next != NextPart::Checksum || self.buffer.try_get_u32().ok() != Some(self.checksum.finalize())
+        {
             return Err(malformed_record());
         }
-        Ok((applied, self.loader.finish()?))
+        Ok((self.applied, self.loader.finish()?))
     }
 
     /// Decodes one field. Returns `false` if more input is needed.
     fn decode_field(&mut self) -> Result<bool> {
         // The first field follows the version byte.
-        let version = if self.applied.is_none() { size_of_val(&VERSION) } else { 0 };
+        let version = if self.next == NextPart::Head { size_of_val(&VERSION) } else { 0 };
         let Some(length) = self.buffer.get(version..).and_then(|rest| rest.first_chunk::<U32_BYTES>()) else {
             return Ok(false);
         };
@@ -162,23 +178,23 @@ impl SnapshotDecoder {
     }
 
     fn handle_field(&mut self, field: Bytes) -> Result<()> {
-        if self.applied.is_none() {
-            let mut r = RecordReader::new(field);
-            self.applied = Some(decode_applied(&mut r)?);
-            return r.end();
-        }
-        match self.key.take() {
-            // Copy the value, so that it does not keep the shared receive buffer alive.
-            Some(key) => self.loader.add(MvccChange::decode(&key, Bytes::copy_from_slice(&field))?),
-            None if field.is_empty() => {
-                self.ended = true;
-                Ok(())
+        self.next = match &self.next {
+            NextPart::Head => {
+                let mut r = RecordReader::new(field);
+                self.applied = decode_applied(&mut r)?;
+                r.end()?;
+                NextPart::Key
             }
-            None => {
-                self.key = Some(field);
-                Ok(())
+            NextPart::Key if field.is_empty() => NextPart::Checksum,
+            NextPart::Key => NextPart::Value(field),
+            NextPart::Value(key) => {
+                // Copy the value, so that it does not keep the shared receive buffer alive.
+                self.loader.add(MvccChange::decode(key, Bytes::copy_from_slice(&field))?)?;
+                NextPart::Key
             }
-        }
+            NextPart::Checksum => return Err(malformed_record()),
+        };
+        Ok(())
     }
 }
 

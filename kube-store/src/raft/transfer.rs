@@ -277,7 +277,13 @@ impl SnapshotTransfers {
 
 impl IncomingSnapshot {
     fn begin(chunk: &ReceivedChunk, limits: SnapshotSizeLimits, now: Instant) -> Option<Self> {
-        let message = Message::parse_from_bytes(&chunk.data).ok()?;
+        let message = match Message::parse_from_bytes(&chunk.data) {
+            Ok(message) => message,
+            Err(error) => {
+                tracing::debug!(from = chunk.from, %error, "ignoring a snapshot whose Raft message is malformed");
+                return None;
+            }
+        };
         let decoder = SnapshotDecoder::new(limits.record, now);
         let received_bytes = chunk.data.len() as u64;
         Some(Self { from: chunk.from, id: chunk.id, message, received_bytes, idle_ticks: 0, decoder })

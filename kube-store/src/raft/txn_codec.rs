@@ -12,6 +12,32 @@ use crate::{
 /// overflowing the stack.
 const MAX_DEPTH: usize = 32;
 
+/// The byte that tells the variants of [`KeyRange`] apart. Logs on disk contain these tags, so none may change.
+mod range_tag {
+    pub(super) const KEY: u8 = 0;
+    pub(super) const PREFIX: u8 = 1;
+    pub(super) const RANGE: u8 = 2;
+    pub(super) const FROM: u8 = 3;
+    pub(super) const ALL: u8 = 4;
+}
+
+/// The byte that tells the variants of [`CompareTarget`] apart.
+mod target_tag {
+    pub(super) const VALUE: u8 = 0;
+    pub(super) const VERSION: u8 = 1;
+    pub(super) const CREATE_REVISION: u8 = 2;
+    pub(super) const MOD_REVISION: u8 = 3;
+    pub(super) const LEASE: u8 = 4;
+}
+
+/// The byte that tells the variants of [`Op`] apart.
+mod op_tag {
+    pub(super) const RANGE: u8 = 0;
+    pub(super) const PUT: u8 = 1;
+    pub(super) const DELETE: u8 = 2;
+    pub(super) const TXN: u8 = 3;
+}
+
 pub(super) fn put_txn(w: &mut RecordWriter, txn: &TxnRequest) {
     w.list(&txn.compares, put_compare);
     w.list(&txn.success, put_op);
@@ -36,33 +62,33 @@ fn take_nested(r: &mut RecordReader, depth: usize) -> Result<TxnRequest> {
 fn put_key_range(w: &mut RecordWriter, range: &KeyRange) {
     match range {
         KeyRange::Key(key) => {
-            w.u8(0);
+            w.u8(range_tag::KEY);
             w.bytes(key);
         }
         KeyRange::Prefix(prefix) => {
-            w.u8(1);
+            w.u8(range_tag::PREFIX);
             w.bytes(prefix);
         }
         KeyRange::Range(start, end) => {
-            w.u8(2);
+            w.u8(range_tag::RANGE);
             w.bytes(start);
             w.bytes(end);
         }
         KeyRange::From(start) => {
-            w.u8(3);
+            w.u8(range_tag::FROM);
             w.bytes(start);
         }
-        KeyRange::All => w.u8(4),
+        KeyRange::All => w.u8(range_tag::ALL),
     }
 }
 
 fn take_key_range(r: &mut RecordReader) -> Result<KeyRange> {
     Ok(match r.u8()? {
-        0 => KeyRange::Key(r.bytes()?),
-        1 => KeyRange::Prefix(r.bytes()?),
-        2 => KeyRange::Range(r.bytes()?, r.bytes()?),
-        3 => KeyRange::From(r.bytes()?),
-        4 => KeyRange::All,
+        range_tag::KEY => KeyRange::Key(r.bytes()?),
+        range_tag::PREFIX => KeyRange::Prefix(r.bytes()?),
+        range_tag::RANGE => KeyRange::Range(r.bytes()?, r.bytes()?),
+        range_tag::FROM => KeyRange::From(r.bytes()?),
+        range_tag::ALL => KeyRange::All,
         _ => return Err(malformed_record()),
     })
 }
@@ -74,13 +100,15 @@ fn put_compare(w: &mut RecordWriter, compare: &Compare) {
     put_enum(w, &OPS, &compare.op);
     match &compare.target {
         CompareTarget::Value(value) => {
-            w.u8(0);
+            w.u8(target_tag::VALUE);
             w.bytes(value);
         }
-        CompareTarget::Version(version) => put_tagged_number(w, 1, *version),
-        CompareTarget::CreateRevision(revision) => put_tagged_number(w, 2, *revision),
-        CompareTarget::ModRevision(revision) => put_tagged_number(w, 3, *revision),
-        CompareTarget::Lease(id) => put_tagged_number(w, 4, *id),
+        CompareTarget::Version(version) => put_tagged_number(w, target_tag::VERSION, *version),
+        CompareTarget::CreateRevision(revision) => {
+            put_tagged_number(w, target_tag::CREATE_REVISION, *revision)
+        }
+        CompareTarget::ModRevision(revision) => put_tagged_number(w, target_tag::MOD_REVISION, *revision),
+        CompareTarget::Lease(id) => put_tagged_number(w, target_tag::LEASE, *id),
     }
 }
 
@@ -93,11 +121,11 @@ fn take_compare(r: &mut RecordReader) -> Result<Compare> {
     let range = take_key_range(r)?;
     let op = take_enum(r, &OPS)?;
     let target = match r.u8()? {
-        0 => CompareTarget::Value(r.bytes()?),
-        1 => CompareTarget::Version(r.i64()?),
-        2 => CompareTarget::CreateRevision(r.i64()?),
-        3 => CompareTarget::ModRevision(r.i64()?),
-        4 => CompareTarget::Lease(r.i64()?),
+        target_tag::VALUE => CompareTarget::Value(r.bytes()?),
+        target_tag::VERSION => CompareTarget::Version(r.i64()?),
+        target_tag::CREATE_REVISION => CompareTarget::CreateRevision(r.i64()?),
+        target_tag::MOD_REVISION => CompareTarget::ModRevision(r.i64()?),
+        target_tag::LEASE => CompareTarget::Lease(r.i64()?),
         _ => return Err(malformed_record()),
     };
     Ok(Compare { range, target, op })
@@ -106,11 +134,11 @@ fn take_compare(r: &mut RecordReader) -> Result<Compare> {
 fn put_op(w: &mut RecordWriter, op: &Op) {
     match op {
         Op::Range(range) => {
-            w.u8(0);
+            w.u8(op_tag::RANGE);
             put_range(w, range);
         }
         Op::Put(put) => {
-            w.u8(1);
+            w.u8(op_tag::PUT);
             w.bytes(&put.key);
             w.bytes(&put.value);
             w.i64(put.lease);
@@ -119,12 +147,12 @@ fn put_op(w: &mut RecordWriter, op: &Op) {
             w.bool(put.ignore_lease);
         }
         Op::Delete(delete) => {
-            w.u8(2);
+            w.u8(op_tag::DELETE);
             put_key_range(w, &delete.range);
             w.bool(delete.prev_kv);
         }
         Op::Txn(txn) => {
-            w.u8(3);
+            w.u8(op_tag::TXN);
             put_txn(w, txn);
         }
     }
@@ -132,8 +160,8 @@ fn put_op(w: &mut RecordWriter, op: &Op) {
 
 fn take_op(r: &mut RecordReader, depth: usize) -> Result<Op> {
     Ok(match r.u8()? {
-        0 => Op::Range(take_range(r)?),
-        1 => Op::Put(PutRequest {
+        op_tag::RANGE => Op::Range(take_range(r)?),
+        op_tag::PUT => Op::Put(PutRequest {
             // The index keeps a key for all its versions. As a slice, it would keep the first value alive too.
             key: Bytes::copy_from_slice(&r.bytes()?),
             value: r.bytes()?,
@@ -142,8 +170,8 @@ fn take_op(r: &mut RecordReader, depth: usize) -> Result<Op> {
             ignore_value: r.bool()?,
             ignore_lease: r.bool()?,
         }),
-        2 => Op::Delete(DeleteRequest { range: take_key_range(r)?, prev_kv: r.bool()? }),
-        3 => Op::Txn(Box::new(take_nested(r, depth + 1)?)),
+        op_tag::DELETE => Op::Delete(DeleteRequest { range: take_key_range(r)?, prev_kv: r.bool()? }),
+        op_tag::TXN => Op::Txn(Box::new(take_nested(r, depth + 1)?)),
         _ => return Err(malformed_record()),
     })
 }

@@ -10,6 +10,15 @@ use crate::Result;
 
 const VERSION: u8 = 2;
 
+/// The byte that tells the frames apart.
+mod tag {
+    pub(super) const RAFT: u8 = 0;
+    pub(super) const FORWARD: u8 = 1;
+    pub(super) const REJECTED: u8 = 2;
+    pub(super) const CHUNK: u8 = 3;
+    pub(super) const CHUNK_ACK: u8 = 4;
+}
+
 /// A message between Raft members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum PeerFrame {
@@ -53,30 +62,30 @@ impl PeerFrame {
         w.u64(from);
         match self {
             Self::Raft(message) => {
-                w.u8(0);
+                w.u8(tag::RAFT);
                 w.raw(message);
             }
             Self::Forward { term, request, command } => {
-                w.u8(1);
+                w.u8(tag::FORWARD);
                 w.u64(*term);
                 put_request(&mut w, *request);
                 w.raw(command);
             }
             Self::Rejected { term, request, reason } => {
-                w.u8(2);
+                w.u8(tag::REJECTED);
                 w.u64(*term);
                 put_request(&mut w, *request);
                 put_enum(&mut w, &REJECT_REASONS, reason);
             }
             Self::Chunk { transfer, offset, last, data } => {
-                w.u8(3);
+                w.u8(tag::CHUNK);
                 w.u64(*transfer);
                 w.u64(*offset);
                 w.bool(*last);
                 w.raw(data);
             }
             Self::ChunkAck { transfer, offset } => {
-                w.u8(4);
+                w.u8(tag::CHUNK_ACK);
                 w.u64(*transfer);
                 w.u64(*offset);
             }
@@ -92,15 +101,19 @@ impl PeerFrame {
         }
         let from = r.u64()?;
         let frame = match r.u8()? {
-            0 => Self::Raft(r.rest()),
-            1 => Self::Forward { term: r.u64()?, request: take_request(&mut r)?, command: r.rest() },
-            2 => {
+            tag::RAFT => Self::Raft(r.rest()),
+            tag::FORWARD => {
+                Self::Forward { term: r.u64()?, request: take_request(&mut r)?, command: r.rest() }
+            }
+            tag::REJECTED => {
                 let term = r.u64()?;
                 let request = take_request(&mut r)?;
                 Self::Rejected { term, request, reason: take_enum(&mut r, &REJECT_REASONS)? }
             }
-            3 => Self::Chunk { transfer: r.u64()?, offset: r.u64()?, last: r.bool()?, data: r.rest() },
-            4 => Self::ChunkAck { transfer: r.u64()?, offset: r.u64()? },
+            tag::CHUNK => {
+                Self::Chunk { transfer: r.u64()?, offset: r.u64()?, last: r.bool()?, data: r.rest() }
+            }
+            tag::CHUNK_ACK => Self::ChunkAck { transfer: r.u64()?, offset: r.u64()? },
             _ => return Err(malformed_record()),
         };
         r.end()?;

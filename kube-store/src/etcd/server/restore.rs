@@ -44,23 +44,28 @@ pub(crate) fn restore(snapshot: &Path, check: SnapshotCheck, engine: &mut dyn En
     let file = File::open(snapshot).map_err(Error::storage)?;
     let length = checked_length(&file, check)?;
 
-    // The callback's error only serves to stop the scan at the first entry.
-    let mut is_empty = true;
-    let scanned = engine.scan(&[], &mut |_, _| {
-        is_empty = false;
-        Err(std::io::ErrorKind::AlreadyExists.into())
-    });
-    if !is_empty {
-        return Err(Error::storage(std::io::Error::new(
-            std::io::ErrorKind::AlreadyExists,
-            "the data directory is not empty",
-        )));
-    }
-    scanned.map_err(Error::storage)?;
+    ensure_empty(engine).map_err(Error::storage)?;
 
     import_database(BufReader::with_capacity(READ_BUFFER_BYTES, file), length, engine)?;
     // Load the restored state to detect inconsistencies.
     MvccState::load(engine, Instant::now()).map(|state| state.head())
+}
+
+/// Fails with `AlreadyExists` at the engine's first entry, if it has any.
+fn ensure_empty(engine: &dyn Engine) -> std::io::Result<()> {
+    let mut is_empty = true;
+    let scanned = engine.scan(&[], &mut |_, _| {
+        is_empty = false;
+        // An error is the only way to stop a scan.
+        Err(std::io::ErrorKind::AlreadyExists.into())
+    });
+    if !is_empty {
+        return Err(std::io::Error::new(
+            std::io::ErrorKind::AlreadyExists,
+            "the data directory is not empty",
+        ));
+    }
+    scanned
 }
 
 /// Verifies the snapshot's SHA-256 if required, and returns the file's length.
@@ -214,17 +219,19 @@ fn decode_version(key: &[u8], value: &[u8]) -> Result<MvccChange> {
     if !is_consistent {
         return Err(Error::corrupt(format!("inconsistent key-value at revision {main}")));
     }
-    let mut kv = KeyValue {
-        key: kv.key,
-        value: kv.value,
-        create_revision: kv.create_revision,
-        mod_revision: main,
-        version: kv.version,
-        lease: kv.lease,
+
+    let kv = if deleted {
+        KeyValue { key: kv.key, mod_revision: main, ..KeyValue::default() }
+    } else {
+        KeyValue {
+            key: kv.key,
+            value: kv.value,
+            create_revision: kv.create_revision,
+            mod_revision: main,
+            version: kv.version,
+            lease: kv.lease,
+        }
     };
-    if deleted {
-        kv = KeyValue { key: kv.key, mod_revision: main, ..KeyValue::default() };
-    }
     Ok(MvccChange::Write { sub, kv })
 }
 

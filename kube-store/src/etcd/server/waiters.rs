@@ -46,7 +46,11 @@ pub(super) struct LockWaiterKey {
 
 /// Deletes a waiter's key on drop, unless cancelled.
 #[derive(Debug)]
-pub(super) struct WaiterKeyCleanupGuard(Option<(Arc<dyn Store>, Bytes)>);
+pub(super) struct WaiterKeyCleanupGuard {
+    store: Arc<dyn Store>,
+    key: Bytes,
+    is_armed: bool,
+}
 
 /// Returns the key prefix of the queue `name`.
 pub(super) fn queue_prefix(name: &[u8]) -> Bytes {
@@ -216,23 +220,27 @@ impl ImpersonatingKvClient {
 
     /// Returns a guard that removes the waiter's key if the request is cancelled.
     pub(super) fn cleanup_guard(&self, waiter: &LockWaiterKey) -> WaiterKeyCleanupGuard {
-        WaiterKeyCleanupGuard(Some((self.server.store.clone(), waiter.key.clone())))
+        WaiterKeyCleanupGuard { store: self.server.store.clone(), key: waiter.key.clone(), is_armed: true }
     }
 }
 
 impl WaiterKeyCleanupGuard {
     /// Disarms the guard and keeps the key.
     pub(super) fn cancel(mut self) {
-        self.0 = None;
+        self.is_armed = false;
     }
 }
 
 impl Drop for WaiterKeyCleanupGuard {
     fn drop(&mut self) {
-        let Some((store, key)) = self.0.take() else { return };
+        if !self.is_armed {
+            return;
+        }
 
         // Without a runtime, or if the delete fails, the key is removed when its lease expires.
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+        let store = self.store.clone();
+        let key = self.key.clone();
         runtime.spawn(async move {
             let request = TxnRequest::of([DeleteRequest::key(key).into()]);
             if let Err(error) = store.txn(request).await {

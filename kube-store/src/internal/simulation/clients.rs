@@ -20,6 +20,8 @@ use crate::{
 pub(super) const REQUEST_TIMEOUT_MS: u64 = 1500;
 /// The TTL of the leases that clients grant.
 const LEASE_TTL: Duration = Duration::from_millis(700);
+/// A lease ID that no client grants.
+const UNKNOWN_LEASE: i64 = 0;
 /// The number of revisions kept by a compaction that does not go up to the latest one.
 const RETAINED_REVISIONS: i64 = 5;
 
@@ -73,8 +75,8 @@ struct SimClient {
     seen: BTreeMap<Bytes, Revision>,
     /// The latest store revision that the client has seen in a transaction response.
     newest: Revision,
-    /// The ID of the last lease that the client asked for, or 0.
-    lease: i64,
+    /// The ID of the last lease that the client asked for.
+    lease: Option<i64>,
 }
 
 /// The revision of a response, with the start and end time of its operation.
@@ -394,19 +396,25 @@ impl SimClient {
                 (ClientOp::Delete, ClientRequest::txn(TxnRequest::of([delete.into()])))
             }
             17 => {
-                self.lease = rng.i64(1..i64::MAX);
-                (ClientOp::Other, ClientRequest::Propose(RaftCommand::Grant(self.lease, LEASE_TTL)))
+                let lease = rng.i64(1..i64::MAX);
+                self.lease = Some(lease);
+                (ClientOp::Other, ClientRequest::Propose(RaftCommand::Grant(lease, LEASE_TTL)))
             }
-            18 if self.lease != 0 => {
-                let put = PutRequest::new(format!("leased-{index}"), value).with_lease(self.lease);
-                (ClientOp::Other, ClientRequest::txn(TxnRequest::of([put.into()])))
-            }
-            18 => (ClientOp::Other, ClientRequest::Propose(RaftCommand::KeepAlive(self.lease))),
+            18 => (ClientOp::Other, self.lease_request(index, value)),
             _ => {
                 let revision = self.compaction_revision(variety, rng);
                 (ClientOp::Other, ClientRequest::Propose(RaftCommand::Compact(revision)))
             }
         }
+    }
+
+    /// Returns a put with the client's lease. A client that has none renews a lease that does not exist.
+    fn lease_request(&self, index: usize, value: Bytes) -> ClientRequest {
+        let Some(lease) = self.lease else {
+            return ClientRequest::Propose(RaftCommand::KeepAlive(UNKNOWN_LEASE));
+        };
+        let put = PutRequest::new(format!("leased-{index}"), value).with_lease(lease);
+        ClientRequest::txn(TxnRequest::of([put.into()]))
     }
 
     fn compaction_revision(&self, variety: OperationMix, rng: &mut Rng) -> Revision {

@@ -206,24 +206,24 @@ fn decode_record(record: &[u8]) -> Option<Vec<DiskWrite>> {
 
 /// Decodes all complete writes in a possibly truncated record.
 fn decode_writes(mut rest: &[u8]) -> Vec<DiskWrite> {
-    let mut writes = Vec::new();
-    while let Some(Some(key)) = take_field(&mut rest) {
-        let Some(value) = take_field(&mut rest) else { break };
-        writes.push((key.to_vec(), value.map(<[u8]>::to_vec)));
-    }
-    writes
+    std::iter::from_fn(|| take_write(&mut rest)).collect()
 }
 
-/// Splits off the next length-prefixed field. `Some(None)` is the missing value of a delete.
-fn take_field<'a>(rest: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
-    let (length, after) = rest.split_first_chunk::<4>()?;
-    let length = u32::from_be_bytes(*length);
-    if length == DELETE_LENGTH {
+/// Splits off the next write. Returns `None` if it is incomplete.
+fn take_write(rest: &mut &[u8]) -> Option<DiskWrite> {
+    let key = take_field(rest)?;
+    if let Some(after) = rest.strip_prefix(&DELETE_LENGTH.to_be_bytes()) {
         *rest = after;
-        return Some(None);
+        return Some((key, None));
     }
+    let value = take_field(rest)?;
+    Some((key, Some(value)))
+}
 
-    let (field, after) = after.split_at_checked(length as usize)?;
+/// Splits off the next length-prefixed field. Returns `None` if it is incomplete.
+fn take_field(rest: &mut &[u8]) -> Option<Vec<u8>> {
+    let (length, after) = rest.split_first_chunk()?;
+    let (field, after) = after.split_at_checked(u32::from_be_bytes(*length) as usize)?;
     *rest = after;
-    Some(Some(field))
+    Some(field.to_vec())
 }

@@ -7,6 +7,7 @@ mod member;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::hash::Hash;
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -35,6 +36,12 @@ const CONVERGENCE_TIMEOUT_MS: u64 = 12_000;
 const CONVERGENCE_CHECK_INTERVAL_MS: u64 = 250;
 /// The members do not count as converged until this time has passed.
 const MIN_RUN_MS: u64 = 2_000;
+/// The time from one fault to the next.
+const FAULT_INTERVAL_MS: Range<u64> = 50..550;
+/// The time from one turn of a client to its next.
+const CLIENT_INTERVAL_MS: Range<u64> = 10..70;
+/// The number of watchers. Each begins at another member.
+const WATCHERS: u64 = 2;
 
 /// An event that happens at a point in virtual time.
 ///
@@ -158,7 +165,7 @@ impl Simulation {
             max_member_id: settings.members,
             network: SimNetwork::default(),
             clients: SimClients::new(settings),
-            watchers: (1..=2).map(SimWatcher::new).collect(),
+            watchers: (1..=WATCHERS).map(SimWatcher::new).collect(),
             invariants: RaftInvariantChecker::default(),
             trace: VecDeque::new(),
             report: Report::default(),
@@ -264,7 +271,7 @@ impl Simulation {
             SimEvent::Client(client) => self.step_client(client),
             SimEvent::Fault => {
                 self.inject_fault();
-                let next = self.now + 50 + self.rng.u64(..500);
+                let next = self.now + self.rng.u64(FAULT_INTERVAL_MS);
                 if next < self.faults_end() {
                     self.schedule(next, SimEvent::Fault);
                 }
@@ -343,7 +350,7 @@ impl Simulation {
 
     /// Sends a client's next request to a random member, unless the client still waits for a response.
     fn step_client(&mut self, client: usize) -> InvariantResult {
-        let next = self.now + 10 + self.rng.u64(..60);
+        let next = self.now + self.rng.u64(CLIENT_INTERVAL_MS);
         if !self.have_faults_ended() {
             self.schedule(next, SimEvent::Client(client));
         }

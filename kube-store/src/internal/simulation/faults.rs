@@ -1,9 +1,23 @@
 //! Injects faults and operator actions into the simulated cluster.
 
+use std::ops::Range;
+
 use super::OperationMix;
 use super::event_loop::{SimEvent, SimInput, Simulation};
 use crate::raft::{MemberChange, MemberInfo, RaftCommand};
 
+/// The frame loss while leaders are removed, per thousand.
+const HEAVY_LOSS: Range<u16> = 0..600;
+/// The frame loss of a degraded network, per thousand.
+const DEGRADED_LOSS: Range<u16> = 0..300;
+/// The maximum normal delay of a degraded network.
+const DEGRADED_DELAY_MS: Range<u64> = 5..85;
+/// The time for which a process is paused.
+const PAUSE_MS: Range<u64> = 100..1600;
+/// The time for which a disk stays full.
+const FULL_DISK_MS: Range<u64> = 200..1700;
+/// With [`OperationMix::Wide`], one in this many faults is a full disk.
+const FULL_DISK_ONE_IN: u8 = 16;
 /// The cluster size limit, however often members are replaced.
 const MAX_MEMBERS: usize = 5;
 /// The smallest number of voters that keeps a quorum after losing one of them.
@@ -25,11 +39,12 @@ impl Simulation {
             self.remove_leader();
             return;
         }
-        if self.settings.variety == OperationMix::Wide && self.rng.u8(..16) == 0 {
+        if self.settings.variety == OperationMix::Wide && self.rng.u8(..FULL_DISK_ONE_IN) == 0 {
             self.fill_disk();
             return;
         }
 
+        // The number of values that an arm matches is the weight of its fault.
         match self.rng.u8(..16) {
             0..3 => self.crash_one(),
             3 => self.crash_all(),
@@ -51,7 +66,7 @@ impl Simulation {
     /// Under heavy message loss, removes the leader of a two-member cluster, or adds a second member to a
     /// single one.
     fn remove_leader(&mut self) {
-        self.network.loss = self.rng.u16(..600);
+        self.network.loss = self.rng.u16(HEAVY_LOSS);
         let Some(leader) = self.leader() else { return };
         let Some(members) = self.members_seen_by(leader) else { return };
 
@@ -101,13 +116,13 @@ impl Simulation {
     }
 
     fn degrade_network(&mut self) {
-        self.network.loss = self.rng.u16(..300);
-        self.network.delay = 5 + self.rng.u64(..80);
+        self.network.loss = self.rng.u16(DEGRADED_LOSS);
+        self.network.delay = self.rng.u64(DEGRADED_DELAY_MS);
     }
 
     fn pause_one(&mut self) {
         let Some(id) = self.random_running_member() else { return };
-        let until = self.now + 100 + self.rng.u64(..1500);
+        let until = self.now + self.rng.u64(PAUSE_MS);
         self.log(|| format!("member {id} stands still"));
         if let Some(node) = self.nodes.get_mut(&id) {
             node.paused = true;
@@ -125,7 +140,7 @@ impl Simulation {
 
     /// Fills a member's disk for long enough that the member crashes and restarts several times.
     fn fill_disk(&mut self) {
-        let until = self.now + 200 + self.rng.u64(..1500);
+        let until = self.now + self.rng.u64(FULL_DISK_MS);
         if let Some(id) = self.random_running_member()
             && let Some(node) = self.nodes.get_mut(&id)
         {

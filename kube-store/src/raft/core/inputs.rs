@@ -21,6 +21,8 @@ use crate::{Error, Precondition, Result};
 
 /// The number of commands buffered during a leadership transfer, beyond which they are rejected.
 const MAX_HELD_PROPOSALS: usize = 4096;
+/// The largest snapshot that a member accepts, as a multiple of the quota.
+const MAX_SNAPSHOT_QUOTAS: u64 = 4;
 
 /// Pending proposals from this member's clients, by request number.
 #[derive(Debug, Default)]
@@ -46,10 +48,11 @@ pub(super) enum ProposalState {
 }
 
 impl ProposalState {
-    fn term(self) -> u64 {
+    /// Returns the term in which the proposal may have entered the log, or `None` if it certainly has not.
+    fn term(self) -> Option<u64> {
         match self {
-            Self::Queued => u64::MAX,
-            Self::Forwarded { term, .. } | Self::Appended { term } => term,
+            Self::Queued => None,
+            Self::Forwarded { term, .. } | Self::Appended { term } => Some(term),
         }
     }
 }
@@ -82,15 +85,19 @@ impl PendingProposals {
     /// Requeues proposals of earlier terms when the first entry of `term` is applied. No entry of an earlier
     /// term can follow, so those proposals will never be applied and are safe to retry.
     pub(super) fn begin_term(&mut self, term: u64) {
-        for proposal in self.0.values_mut().filter(|proposal| proposal.state.term() < term) {
-            proposal.state = ProposalState::Queued;
+        for proposal in self.0.values_mut() {
+            if proposal.state.term().is_some_and(|proposed| proposed < term) {
+                proposal.state = ProposalState::Queued;
+            }
         }
     }
 
     /// Removes and returns the proposals that a snapshot installed at `term` may contain. Their results are
     /// unknown.
     pub(super) fn drain_through_term(&mut self, term: u64) -> Vec<u64> {
-        let skipped = self.0.extract_if(.., |_, proposal| proposal.state.term() <= term);
+        let skipped = self
+            .0
+            .extract_if(.., |_, proposal| proposal.state.term().is_some_and(|proposed| proposed <= term));
         skipped.map(|(number, _)| number).collect()
     }
 }
@@ -137,7 +144,7 @@ impl RaftCore {
             return;
         }
         self.node.transfer_leader(to);
-        self.after_message(false, 0);
+        self.note_leader_transfer();
         self.set_election_timeout();
     }
 
@@ -193,7 +200,8 @@ impl RaftCore {
         let from = chunk.from;
         let id = chunk.id;
         // The sender's quota may follow a larger memory than this member has.
-        let quota = self.config.store.quota_bytes.max(MAX_DEFAULT_QUOTA_BYTES).saturating_mul(4);
+        let quota =
+            self.config.store.quota_bytes.max(MAX_DEFAULT_QUOTA_BYTES).saturating_mul(MAX_SNAPSHOT_QUOTAS);
         let limits =
             SnapshotSizeLimits { bytes: quota, record: usize::try_from(quota).unwrap_or(usize::MAX) };
         let (offset, complete) = self.transfers.receive_chunk(chunk, limits, now);
@@ -214,6 +222,7 @@ impl RaftCore {
         if self.must_not_vote(&message) || self.try_lease_read(&mut message, now) {
             return;
         }
+        // `MsgTimeoutNow` starts a campaign, and a member that lacks entries that it has lost must not lead.
         if message.get_msg_type() == MessageType::MsgTimeoutNow && self.is_missing_lost_entries() {
             return;
         }
@@ -280,11 +289,12 @@ impl RaftCore {
             let proposed = self.node.propose_conf_change(encoded.to_vec(), change);
             return proposed.map_err(|_| ProposalRejectReason::Busy);
         }
-        // History cannot be freed while a snapshot is being sent.
-        if !self.transfers.is_empty()
-            && encoded.len() as u64 > LARGE_WRITE_BYTES
-            && state.history_bytes() / 2 > self.history_limit
-        {
+
+        // History cannot be freed while a snapshot is being sent, so large writes are refused once it has grown to
+        // twice its limit.
+        let is_history_piling_up =
+            !self.transfers.is_empty() && state.history_bytes() / 2 > self.history_limit;
+        if is_history_piling_up && encoded.len() as u64 > LARGE_WRITE_BYTES {
             return Err(ProposalRejectReason::Busy);
         }
         self.stage(encoded, origin);

@@ -14,7 +14,7 @@ impl RaftCore {
     /// Releases waiting reads if this member holds a valid read lease, and otherwise sends a ReadIndex
     /// request for them.
     pub(super) fn request_read_index(&mut self, now: Instant) {
-        if self.node.raft.leader_id == 0 || !self.reads.has_waiting() {
+        if self.node.raft.leader_id == raft::INVALID_ID || !self.reads.has_waiting() {
             return;
         }
         let mut needs_round = true;
@@ -85,6 +85,11 @@ impl RaftCore {
             self.lease.heard_from_leader();
             self.removal_reports.heard_from_leader();
         }
+        self.note_leader_transfer();
+    }
+
+    /// Tells the read lease about a leadership transfer, if one is in progress.
+    pub(super) fn note_leader_transfer(&mut self) {
         if self.node.raft.lead_transferee.is_some() {
             self.lease.begin_transfer(self.node.raft.term);
         }

@@ -99,33 +99,58 @@ pub async fn was_removed(cluster: u64, id: u64, peers: &[MemberInfo], tls: Optio
     for (peer, answer) in peers.iter().zip(&answers) {
         if !peer.learner {
             voters += 1;
-            if *answer == Some(false) {
+            if *answer == Some(MembershipAnswer::Accepted) {
                 accepting += 1;
             }
         }
     }
-    answers.contains(&Some(true)) && accepting <= voters / 2
+    answers.contains(&Some(MembershipAnswer::Removed)) && accepting <= voters / 2
+}
+
+/// A peer's answer to whether a member still belongs to the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum MembershipAnswer {
+    Accepted,
+    Removed,
 }
 
 /// Asks a peer at all its URLs whether member `id` was removed. Returns `None` if none of them answers.
-async fn ask_peer(peer: &MemberInfo, cluster: u64, id: u64, tls: Option<&PeerTls>) -> Option<bool> {
+async fn ask_peer(
+    peer: &MemberInfo,
+    cluster: u64,
+    id: u64,
+    tls: Option<&PeerTls>,
+) -> Option<MembershipAnswer> {
+    // The member itself counts towards the quorum that accepts it.
     if peer.id == id {
-        return Some(false);
+        return Some(MembershipAnswer::Accepted);
     }
     let mut queries = Vec::new();
     for url in &peer.peer_urls {
-        queries.push(timeout(REMOVAL_QUERY_TIMEOUT, peer_reports_removed(url, cluster, id, tls)));
+        queries.push(timeout(REMOVAL_QUERY_TIMEOUT, ask_url(url, cluster, id, tls)));
     }
     join_all(queries).await.into_iter().find_map(|answer| answer.ok().flatten())
 }
 
-/// Asks one peer whether member `id` was removed. Returns `None` if the peer is unreachable or belongs to
+/// Asks the peer at `url` whether member `id` was removed. Returns `None` if the peer is unreachable or belongs to
 /// another cluster.
-async fn peer_reports_removed(url: &str, cluster: u64, id: u64, tls: Option<&PeerTls>) -> Option<bool> {
+async fn ask_url(url: &str, cluster: u64, id: u64, tls: Option<&PeerTls>) -> Option<MembershipAnswer> {
+    let channel = match dial(url, tls).await {
+        Ok(channel) => channel,
+        Err(error) => {
+            tracing::debug!(url, %error, "ignoring an unreachable peer in the check for this member's removal");
+            return None;
+        }
+    };
+
+    // A peer checks the sender before it reads any frame, so an empty stream is enough.
     let request = identified_request(futures::stream::empty::<pb::Frames>(), cluster, id);
-    match PeerClient::new(dial(url, tls).await.ok()?).messages(request).await {
-        Ok(_) => Some(false),
-        Err(status) if is_removal_notice(&status) => Some(true),
-        Err(_) => None,
+    match PeerClient::new(channel).messages(request).await {
+        Ok(_) => Some(MembershipAnswer::Accepted),
+        Err(status) if is_removal_notice(&status) => Some(MembershipAnswer::Removed),
+        Err(status) => {
+            tracing::debug!(url, %status, "ignoring a peer's error in the check for this member's removal");
+            None
+        }
     }
 }

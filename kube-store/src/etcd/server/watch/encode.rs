@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
-use prost::encoding::{encode_varint, encoded_len_varint, message};
+use prost::encoding::{WireType, encode_varint, encoded_len_varint, message};
 
 use super::super::convert;
 use super::super::group::ResponseHeaderFields;
@@ -13,11 +13,23 @@ use super::subscription::SubscribedWatch;
 use crate::etcd::r#gen::etcdserverpb as pb;
 use crate::{Revision, WatchResponse};
 
-/// The protobuf field numbers and tags of `WatchResponse`.
+// The protobuf field numbers of `WatchResponse`. Its fields are written one by one, so that events that are
+// encoded once can follow the ID of each watch.
 const HEADER: u32 = 1;
-const WATCH_ID: u8 = 2 << 3;
-const FRAGMENT: [u8; 2] = [7 << 3, 1];
+const WATCH_ID: u32 = 2;
+const FRAGMENT: u32 = 7;
 const EVENTS: u32 = 11;
+
+/// The encoded key of the field `watch_id`.
+const WATCH_ID_KEY: u8 = varint_key(WATCH_ID);
+/// The encoded field `fragment`, set to true.
+const FRAGMENT_TRUE: [u8; 2] = [varint_key(FRAGMENT), 1];
+
+/// Returns the one-byte protobuf key of a varint field whose number is below 16.
+const fn varint_key(field: u32) -> u8 {
+    const WIRE_TYPE_BITS: u32 = 3;
+    (field << WIRE_TYPE_BITS) as u8 | WireType::Varint as u8
+}
 
 /// Events that are sent together: one revision's, or several revisions' for a watch that is catching up.
 #[derive(Debug)]
@@ -187,18 +199,20 @@ pub(super) fn header(header_fields: ResponseHeaderFields, revision: Revision) ->
     field.freeze()
 }
 
-/// Writes the gRPC prefix and all fields of a response except its events, which take `events` bytes.
-fn put_response_head(buffer: &mut BytesMut, header: &[u8], id: i64, more: bool, events: usize) {
+/// Writes the gRPC prefix and all fields of a response except its events, which take `events_len` bytes.
+fn put_response_head(buffer: &mut BytesMut, header: &[u8], id: i64, is_fragment: bool, events_len: usize) {
+    // Protobuf leaves out a field that has its default value, which here is 0 or false.
     let id = id.cast_unsigned();
-    let id_length = if id == 0 { 0 } else { 1 + encoded_len_varint(id) };
-    let more = if more { &FRAGMENT[..] } else { &[] };
-    put_prefix(buffer, header.len() + id_length + more.len() + events);
+    let id_len = if id == 0 { 0 } else { size_of_val(&WATCH_ID_KEY) + encoded_len_varint(id) };
+    let fragment = if is_fragment { &FRAGMENT_TRUE[..] } else { &[] };
+
+    put_prefix(buffer, header.len() + id_len + fragment.len() + events_len);
     buffer.put_slice(header);
-    if id_length > 0 {
-        buffer.put_u8(WATCH_ID);
+    if id != 0 {
+        buffer.put_u8(WATCH_ID_KEY);
         encode_varint(id, buffer);
     }
-    buffer.put_slice(more);
+    buffer.put_slice(fragment);
 }
 
 /// Encodes a complete response with its gRPC prefix.

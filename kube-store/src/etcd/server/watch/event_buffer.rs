@@ -87,14 +87,22 @@ impl SharedEventBuffers {
     }
 }
 
+/// The readers of an event buffer, which decide what happens when it is full.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum EventBufferKind {
+    /// Any number of clients read it. It evicts its oldest events, so that a slow client blocks no others.
+    Shared,
+    /// One client reads it. It pauses the store watch until that client has made room.
+    Private,
+}
+
 /// Buffers the events of one store watch for one or more readers.
 #[derive(Debug)]
 pub(super) struct WatchEventBuffer {
     state: Mutex<EventBufferState>,
     /// Notified when a single client's event buffer has room again.
     room: Arc<Notify>,
-    limits: EventBufferLimits,
-    is_shared: bool,
+    kind: EventBufferKind,
     /// Whether the store has events that have not been read into this buffer yet.
     is_behind: AtomicBool,
     progress: WatchProgress,
@@ -173,7 +181,7 @@ impl WatchEventBuffer {
     ) -> crate::Result<Arc<Self>> {
         let stream = store.watch(params.to_request(None)).await?;
         let position = stream.revision();
-        let feed = Self::start(stream, position, SHARED_LIMITS, true);
+        let feed = Self::start(stream, position, EventBufferKind::Shared);
         feeds.insert(params, &feed);
         Ok(feed)
     }
@@ -187,23 +195,17 @@ impl WatchEventBuffer {
     ) -> crate::Result<(Arc<Self>, Revision)> {
         let stream = store.watch(params.to_request(Some(from))).await?;
         let now = stream.revision();
-        Ok((Self::start(stream, from - 1, PRIVATE_LIMITS, false), now))
+        Ok((Self::start(stream, from - 1, EventBufferKind::Private), now))
     }
 
-    fn start(
-        stream: WatchStream,
-        position: Revision,
-        limits: EventBufferLimits,
-        is_shared: bool,
-    ) -> Arc<Self> {
+    fn start(stream: WatchStream, position: Revision, kind: EventBufferKind) -> Arc<Self> {
         let feed = Arc::new(Self {
             state: Mutex::new(EventBufferState::new(position)),
             room: Arc::default(),
-            limits,
-            is_shared,
+            kind,
             // A single client's event buffer starts as lagging behind the store. If its watch starts at a
             // future revision, the first poll clears the flag.
-            is_behind: AtomicBool::new(!is_shared),
+            is_behind: AtomicBool::new(kind == EventBufferKind::Private),
             progress: stream.progress(),
             read_task: Mutex::default(),
         });
@@ -215,7 +217,7 @@ impl WatchEventBuffer {
     /// Whether a single client's event buffer is full, so that reading from the store must pause. If so,
     /// marks the buffer as lagging behind the store.
     fn is_full(&self) -> bool {
-        let is_full = !self.is_shared && self.state.lock().exceeds(self.limits);
+        let is_full = !self.is_shared() && self.state.lock().exceeds(PRIVATE_LIMITS);
         if is_full {
             self.is_behind.store(true, Ordering::Relaxed);
         }
@@ -235,7 +237,7 @@ impl WatchEventBuffer {
         let WatchResponseBatch { responses, end } = batch;
         let entry = if responses.is_empty() {
             None
-        } else if self.is_shared {
+        } else if self.is_shared() {
             // A shared buffer reads one revision at a time, so this is the only response.
             responses.into_iter().next().map(WatchEventBatch::encoded)
         } else {
@@ -243,7 +245,7 @@ impl WatchEventBuffer {
         };
 
         let mut state = self.state.lock();
-        if self.is_shared && state.is_delivered() {
+        if self.is_shared() && state.is_delivered() {
             state.truncate(DELIVERED_LIMITS);
         }
 
@@ -259,15 +261,15 @@ impl WatchEventBuffer {
             }
             WatchBatchEndReason::Closed(error) => state.ended = Some(error.clone()),
         }
-        if self.is_shared {
-            state.truncate(self.limits);
+        if self.is_shared() {
+            state.truncate(SHARED_LIMITS);
         }
         state.wake_readers();
         matches!(end, WatchBatchEndReason::Closed(_))
     }
 
     pub(super) fn is_shared(&self) -> bool {
-        self.is_shared
+        self.kind == EventBufferKind::Shared
     }
 
     /// Whether the client of this event buffer is still catching up with the store. Always false for a shared
@@ -314,7 +316,8 @@ impl WatchEventBuffer {
         if position < state.floor {
             return EventBufferReadResult::Evicted;
         }
-        if !self.is_shared {
+        // A private buffer has no other reader, so the events that this one has read can make room.
+        if !self.is_shared() {
             state.drop_to(position);
             self.room.notify_one();
         }
@@ -460,7 +463,10 @@ async fn run_feed(feed: Weak<WatchEventBuffer>, mut stream: WatchStream) {
         };
 
         let Some(feed) = feed.upgrade() else { return };
-        let limits = if feed.is_shared { SINGLE_REVISION } else { CATCH_UP_BATCH_LIMITS };
+        let limits = match feed.kind {
+            EventBufferKind::Shared => SINGLE_REVISION,
+            EventBufferKind::Private => CATCH_UP_BATCH_LIMITS,
+        };
         let batch = WatchResponseBatch::take(&mut stream, first, limits);
         let has_ended = feed.push_batch(batch);
         if has_ended {

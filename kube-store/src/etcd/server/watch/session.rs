@@ -16,7 +16,7 @@ use super::event_buffer::{WatchEventBuffer, WatchParams, WatchSessionWaker};
 use super::subscription::{SendStopReason, SubscribedWatch, WatchSubscription};
 use crate::etcd::r#gen::etcdserverpb as pb;
 use crate::metric_types::Gauge;
-use crate::{Error, RangeRequest, Revision, WatchRequest};
+use crate::{Error, RangeRequest, Revision, Store, WatchRequest};
 
 /// The method path under which watch messages are counted in the metrics.
 const WATCH_PATH: &str = "/etcdserverpb.Watch/Watch";
@@ -89,6 +89,14 @@ struct WatchStartPosition {
     now: Revision,
 }
 
+impl WatchStartPosition {
+    /// Opens an event buffer for a single watch that starts at revision `from`.
+    async fn private(store: &dyn Store, params: &WatchParams, from: Revision) -> crate::Result<Self> {
+        let (feed, now) = WatchEventBuffer::private(store, params, from).await?;
+        Ok(Self { feed, position: from - 1, from, now })
+    }
+}
+
 impl<'a> WatchSession<'a> {
     pub(super) fn new(server: &'a EtcdServer, guard: StreamCredentials) -> Self {
         Self {
@@ -128,9 +136,9 @@ impl<'a> WatchSession<'a> {
                     self.dirty.push_front(key);
                     return false;
                 }
-                SendStopReason::CaughtUp(reports) => {
+                SendStopReason::CaughtUp(progress_count) => {
                     let revision = subscription.position;
-                    self.record_progress(key, revision, Some(reports));
+                    self.record_progress(key, revision, progress_count);
                     self.rejoin_shared_feed(key);
                 }
                 SendStopReason::Evicted => self.move_to_private_feed(key).await,
@@ -227,37 +235,50 @@ impl<'a> WatchSession<'a> {
     /// progress notifications.
     async fn select_feed(&self, request: &WatchRequest) -> crate::Result<WatchStartPosition> {
         let store = &*self.server.store;
-        let start_revision = request.start_revision.filter(|revision| *revision > 0);
         let params = WatchParams::from_request(request);
         let found = self.server.feeds.find(&params);
-        let now = match (&found, start_revision) {
-            // Skip reading the current revision: a shared store watch is opened below, and reports that revision.
-            (None, None) => 0,
-            // A watch with a start revision uses this member's local revision, so it works without a leader.
-            (_, Some(_)) => store.status().await?.revision,
-            (Some(_), None) => store.range(RangeRequest::key(&b"\0"[..]).count_only()).await?.revision,
+        let Some(from) = request.start_revision.filter(|revision| *revision > 0) else {
+            return self.start_at_current_revision(found, params).await;
         };
-        if let Some(from) = start_revision.filter(|from| *from != now + 1) {
-            let (feed, now) = WatchEventBuffer::private(store, &params, from).await?;
-            return Ok(WatchStartPosition { feed, position: from - 1, from, now });
+
+        // A watch with a start revision uses this member's local revision, so it works without a leader.
+        let now = store.status().await?.revision;
+        if from != now + 1 {
+            return WatchStartPosition::private(store, &params, from).await;
         }
+
         let feed = match found {
             Some(feed) => feed,
             None => WatchEventBuffer::shared(&self.server.feeds, store, params.clone()).await?,
         };
+        let position = feed.position();
+        if position >= from {
+            // The shared buffer has moved on since the revision was read, so the watch starts in the past.
+            return WatchStartPosition::private(store, &params, from).await;
+        }
+        Ok(WatchStartPosition { feed, position, from, now })
+    }
+
+    /// Starts a watch without a start revision on the shared event buffer, which is opened if none was `found`.
+    async fn start_at_current_revision(
+        &self,
+        found: Option<Arc<WatchEventBuffer>>,
+        params: WatchParams,
+    ) -> crate::Result<WatchStartPosition> {
+        let store = &*self.server.store;
+        let Some(feed) = found else {
+            // A new store watch reports the current revision, so that needs no read of its own.
+            let feed = WatchEventBuffer::shared(&self.server.feeds, store, params).await?;
+            let now = feed.position();
+            return Ok(WatchStartPosition { feed, position: now, from: now + 1, now });
+        };
+
+        let current = store.range(RangeRequest::key(&b"\0"[..]).count_only()).await?.revision;
         // The revision that the shared event buffer has reached is already visible to all clients, so the new
         // watch may report it as current.
         let position = feed.position();
-        let now = now.max(position);
-        match start_revision {
-            Some(from) if from <= position => {
-                let (feed, now) = WatchEventBuffer::private(store, &params, from).await?;
-                Ok(WatchStartPosition { feed, position: from - 1, from, now })
-            }
-            start_revision => {
-                Ok(WatchStartPosition { feed, position, from: start_revision.unwrap_or(now + 1), now })
-            }
-        }
+        let now = current.max(position);
+        Ok(WatchStartPosition { feed, position, from: now + 1, now })
     }
 
     /// Adds a watch to a compatible subscription on the same event buffer, or creates a subscription. Returns
@@ -309,7 +330,7 @@ impl<'a> WatchSession<'a> {
         if is_empty {
             self.subscriptions.remove(&key);
             // A pending progress request must not go on waiting for this subscription.
-            self.record_progress(key, revision, None);
+            self.stop_awaiting_progress(key, revision);
         }
     }
 
@@ -332,15 +353,26 @@ impl<'a> WatchSession<'a> {
             Some(PendingProgressRequest { waiting, requested_at, revision: Revision::MAX });
     }
 
-    /// Records that a subscription has sent everything up to `revision`, or has ended if `reports` is `None`.
-    /// Answers the pending progress request once all subscriptions have reported.
-    fn record_progress(&mut self, key: u64, revision: Revision, reports: Option<u64>) {
-        let Some(pending) = &mut self.pending_progress else { return };
+    /// Records that a subscription has sent everything up to `revision`, and that its store watch has received
+    /// `progress_count` progress notifications.
+    fn record_progress(&mut self, key: u64, revision: Revision, progress_count: u64) {
+        let Some(pending) = &self.pending_progress else { return };
         let Some(awaited) = pending.waiting.get(&key) else { return };
-        if reports.is_some_and(|reports| reports < *awaited || revision < pending.requested_at) {
+
+        // The count is not enough, because a notification that was already in flight may be older than the request.
+        if progress_count >= *awaited && revision >= pending.requested_at {
+            self.stop_awaiting_progress(key, revision);
+        }
+    }
+
+    /// Stops the pending progress request from waiting for a subscription, which has reported or ended at
+    /// `revision`. Answers the request if that subscription was the last.
+    fn stop_awaiting_progress(&mut self, key: u64, revision: Revision) {
+        let Some(pending) = &mut self.pending_progress else { return };
+        if pending.waiting.remove(&key).is_none() {
             return;
         }
-        pending.waiting.remove(&key);
+
         pending.revision = pending.revision.min(revision);
         if pending.waiting.is_empty() {
             let revision = pending.revision;
@@ -357,11 +389,18 @@ impl<'a> WatchSession<'a> {
             self.watches.insert(watch.id, None);
             self.push_response(&canceled_response(self.header_fields(), watch.id, Some(error)));
         }
-        self.record_progress(key, subscription.position, None);
+        self.stop_awaiting_progress(key, subscription.position);
     }
 
+    /// Returns this member's revision for a response header, or 0 if the store cannot report it.
     async fn revision(&self) -> Revision {
-        self.server.store.status().await.map_or(0, |status| status.revision)
+        match self.server.store.status().await {
+            Ok(status) => status.revision,
+            Err(error) => {
+                tracing::debug!(%error, "failed to read the store's revision, so a watch response has none");
+                0
+            }
+        }
     }
 
     fn header_fields(&self) -> ResponseHeaderFields {

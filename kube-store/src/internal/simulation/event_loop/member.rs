@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::mem;
+use std::ops::Range;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -19,6 +20,14 @@ use crate::{Config, RangeRequest};
 
 /// More steps than this without time advancing indicate a livelock.
 const MAX_STEPS: usize = 10_000;
+/// The time between a process's ticks. Its spread simulates clock drift.
+const TICK_INTERVAL_MS: Range<u64> = 8..13;
+/// The time from a crash to the restart, for a member that returns during the election.
+const SHORT_DOWNTIME_MS: Range<u64> = 5..55;
+/// The time from a crash to the restart, for a member that may return long after the election.
+const LONG_DOWNTIME_MS: Range<u64> = 5..1505;
+/// The duration of a normal disk sync.
+const SYNC_MS: Range<u64> = 1..9;
 /// One in this many disk syncs is slow.
 const SLOW_SYNC_ONE_IN: u8 = 30;
 const SLOW_SYNC_MS: u64 = 150;
@@ -76,7 +85,7 @@ impl Simulation {
         node.paused = false;
         node.observed.restart();
         let incarnation = node.incarnation;
-        let tick_interval = 8 + self.rng.u64(..5);
+        let tick_interval = self.rng.u64(TICK_INTERVAL_MS);
         node.process = Some(MemberProcess {
             core,
             state,
@@ -104,9 +113,8 @@ impl Simulation {
         self.clients.abandon_requests_to(id);
         self.log(|| format!("member {id} crashes"));
 
-        // Some members restart during the election, and others long after it.
-        let max_downtime = if self.rng.bool() { 50 } else { 1500 };
-        let restart_at = self.now + 5 + self.rng.u64(..max_downtime);
+        let downtime = if self.rng.bool() { SHORT_DOWNTIME_MS } else { LONG_DOWNTIME_MS };
+        let restart_at = self.now + self.rng.u64(downtime);
         self.schedule(restart_at, SimEvent::Restart(id));
     }
 
@@ -207,7 +215,7 @@ impl Simulation {
             process.syncing = Some(work);
         }
         let stall = if self.rng.u8(..SLOW_SYNC_ONE_IN) == 0 { SLOW_SYNC_MS } else { 0 };
-        let synced_at = self.now + 1 + stall + self.rng.u64(..8);
+        let synced_at = self.now + stall + self.rng.u64(SYNC_MS);
         self.schedule(synced_at, SimEvent::Synced { id, incarnation });
         Ok(())
     }
