@@ -12,7 +12,9 @@ async fn workqueue_metrics_use_upstream_names() {
     metrics.register(&mut registry);
     let queue = Arc::new(Queue::with_metrics(9, metrics.queue_metrics("deployment")));
     queue.register_metrics("deployment", &metrics);
-    ["a", "b", "b"].iter().for_each(|name| queue.add(Key::new("ns", *name)));
+    for name in ["a", "b", "b"] {
+        queue.add(Key::new("ns", name));
+    }
     tokio::time::sleep(Duration::from_secs(2)).await;
     let first = queue.next().await.unwrap();
     tokio::time::sleep(Duration::from_secs(3)).await;

@@ -71,7 +71,9 @@ async fn queue_add_after_keeps_earliest_delay() {
 #[tokio::test(start_paused = true)]
 async fn full_queue_drops_keys_and_reports_overflow() {
     let queue = Queue::new(2);
-    ["a", "b", "c"].iter().for_each(|name| queue.add(key(name)));
+    for name in ["a", "b", "c"] {
+        queue.add(key(name));
+    }
     assert_eq!(queue.len(), 2);
     assert!(queue.take_overflowed());
     assert!(!queue.take_overflowed(), "said once");

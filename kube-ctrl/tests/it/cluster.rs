@@ -64,7 +64,9 @@ impl ApiServerVariant {
         match self {
             Self::Fake => {
                 let fake = FakeApiServer::new(clock);
-                stored.into_iter().for_each(|stored| fake.seed(stored.plural, stored.object));
+                for stored in stored {
+                    fake.seed(stored.plural, stored.object);
+                }
                 (fake.client(), None)
             }
             Self::Real | Self::Recent => {

@@ -166,7 +166,9 @@ fn annotate(ingress: &mut Arc<Ingress>, name: &str, value: &str) {
 /// Builds an Ingress without rules that has these ingress-nginx annotations.
 pub(crate) fn annotated_ingress(annotations: &[(&str, &str)]) -> Arc<Ingress> {
     let mut ingress = ingress("i", 1, json!({}));
-    annotations.iter().for_each(|(name, value)| annotate(&mut ingress, name, value));
+    for (name, value) in annotations {
+        annotate(&mut ingress, name, value);
+    }
     ingress
 }
 

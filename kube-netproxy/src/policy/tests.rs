@@ -31,7 +31,9 @@ fn cluster_with(policies: &[NetworkPolicy]) -> Policies {
     state.set_namespace(
         &serde_json::from_value(json!({"metadata": {"name": "other", "labels": {"team": "a"}}})).unwrap(),
     );
-    policies.iter().for_each(|policy| state.set_policy(policy));
+    for policy in policies {
+        state.set_policy(policy);
+    }
     state
 }
 

@@ -25,7 +25,9 @@ impl NetNs {
             #[expect(deprecated, reason = "safe: the namespace of file descriptors is not unshared")]
             rustix::thread::unshare(UnshareFlags::NEWNET).expect("a network namespace");
             ready.send(gettid().as_raw_nonzero().to_string()).expect("the test waits");
-            queue.iter().for_each(|work| work());
+            for work in &queue {
+                work();
+            }
         });
         let namespace = Self { work, id: id.recv().expect("the thread started") };
         namespace.sh("ip link set lo up");

@@ -104,7 +104,8 @@ async fn as_root_security_reused_pod_ip_gets_no_stale_traffic() {
     let new = named_service("new", json!({"clusterIP": "10.96.0.11", "ports": ports}));
     let mut compiler = Compiler::new(config());
     let dataplane = dataplane(&network.node);
-    [old, new].into_iter().for_each(|service| compiler.set_service(service));
+    compiler.set_service(old);
+    compiler.set_service(new);
     compiler.set_slice(slice("UDP", 5353, &["10.0.1.2"]));
     dataplane.apply(compiler.refresh()).await.expect("applied");
     let client = udp_client(&network.client, "10.96.0.10:53");

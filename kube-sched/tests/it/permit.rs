@@ -35,7 +35,9 @@ impl Permit for GangOfThreePermitPlugin {
         if waiting.len() < 2 {
             return Ok(PermitDecision::Wait(Duration::from_secs(10)));
         }
-        waiting.iter().for_each(|other| _ = self.0.allow(&other.pod.key, "Gang"));
+        for other in &waiting {
+            self.0.allow(&other.pod.key, "Gang");
+        }
         Ok(PermitDecision::Allow)
     }
 }

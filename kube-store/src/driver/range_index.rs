@@ -98,20 +98,20 @@ mod tests {
     }
 
     proptest! {
-        #[test]
-        fn range_index_agrees_with_scan(watches in vec((ranges(), any::<bool>()), 0..40), key in keys()) {
-            let (mut index, watches) = (RangeIndex::default(), Vec::from_iter(iter::zip(0.., watches)));
-            watches.iter().for_each(|(id, (range, _))| index.insert(*id, range));
-            let (open, closed): (Vec<_>, Vec<_>) = watches.iter().partition(|(_, (_, is_open))| *is_open);
-            closed.iter().for_each(|(id, (range, _))| index.remove(*id, range));
+            #[test]
+            fn range_index_agrees_with_scan(watches in vec((ranges(), any::<bool>()), 0..40), key in keys()) {
+                let (mut index, watches) = (RangeIndex::default(), Vec::from_iter(iter::zip(0.., watches)));
+    for (id, (range, _)) in &watches { index.insert(*id, range); }
+                let (open, closed): (Vec<_>, Vec<_>) = watches.iter().partition(|(_, (_, is_open))| *is_open);
+    for (id, (range, _)) in closed.iter() { index.remove(*id, range); }
 
-            let mut found = Vec::from_iter(index.containing(&key));
-            found.sort_unstable();
-            let scanned = open.iter().filter(|(_, (range, _))| range.contains(&key)).map(|(id, _)| *id);
-            prop_assert_eq!(found, Vec::from_iter(scanned));
+                let mut found = Vec::from_iter(index.containing(&key));
+                found.sort_unstable();
+                let scanned = open.iter().filter(|(_, (range, _))| range.contains(&key)).map(|(id, _)| *id);
+                prop_assert_eq!(found, Vec::from_iter(scanned));
 
-            open.iter().for_each(|(id, (range, _))| index.remove(*id, range));
-            prop_assert!(index.by_key.is_empty() && index.by_prefix.is_empty() && index.unindexed.is_empty());
+    for (id, (range, _)) in open.iter() { index.remove(*id, range); }
+                prop_assert!(index.by_key.is_empty() && index.by_prefix.is_empty() && index.unindexed.is_empty());
+            }
         }
-    }
 }

@@ -206,7 +206,9 @@ mod tests {
     fn paginated_list_reuses_cached_counts() {
         let mut state = MvccState::new(false);
         let mut counts = RangeCountCache::default();
-        ["a", "b", "c", "d", "e", "f"].iter().for_each(|key| put(&mut state, key));
+        for key in ["a", "b", "c", "d", "e", "f"] {
+            put(&mut state, key);
+        }
         let at = state.visible();
         let from = |start: &'static str| {
             RangeRequest::new(KeyRange::Range(start.into(), "z".into())).with_limit(2).at_revision(at)
@@ -237,7 +239,9 @@ mod tests {
     fn count_cache_size_is_bounded() {
         let mut state = MvccState::new(false);
         let mut counts = RangeCountCache::default();
-        ["a", "b"].iter().for_each(|key| put(&mut state, key));
+        for key in ["a", "b"] {
+            put(&mut state, key);
+        }
         for _ in 0..2 * RangeCountCache::CAPACITY {
             page(&state, &mut counts, RangeRequest::default().with_limit(1));
         }

@@ -109,7 +109,9 @@ async fn slow_request_does_not_block_others_on_connection() {
         assert_eq!(kv.range(range(&format!("k{n}"))).await.unwrap().into_inner().kvs.len(), 1);
     }
     assert!(waiting.iter().all(|call| !call.is_finished()));
-    waiting.iter().for_each(|call| call.abort());
+    for call in &waiting {
+        call.abort();
+    }
 }
 
 /// The client leaves one large response unread while it reads several small ones.

@@ -31,7 +31,8 @@ async fn store_over_quota_restarts_and_recovers_after_deletes() {
 async fn etcdctl_supports_del_compact_defrag_and_alarm_disarm() {
     let Some(mut machine) = MachineFixture::new().await else { return };
     machine.start("").await;
-    ["put /mine/a 1", "put /mine/b 2"].iter().for_each(|line| _ = machine.etcdctl(line).unwrap());
+    machine.etcdctl("put /mine/a 1").unwrap();
+    machine.etcdctl("put /mine/b 2").unwrap();
     assert_eq!(machine.etcdctl("del /mine/ --prefix").unwrap(), "2\n");
     let read: Value = serde_json::from_str(&machine.etcdctl("get /mine/a -w json").unwrap()).unwrap();
     let revision = read["header"]["revision"].as_str().unwrap();

@@ -42,7 +42,8 @@ impl Site {
             Verb::Clone => self.clone_disk(machine, model),
             Verb::Upgrade => self.upgrade(machine, model),
             Verb::Revert => {
-                ["previous", self.binary].into_iter().for_each(|binary| self.restart_into(machine, binary))
+                self.restart_into(machine, "previous");
+                self.restart_into(machine, self.binary);
             }
             Verb::Reboot => self.reboot(&[machine]),
             Verb::Blackout => self.reboot(&Vec::from_iter(model.nodes.keys().copied())),
@@ -162,7 +163,9 @@ impl Site {
 
         if survivor == name {
             self.found(name, was_prepared);
-            workers.iter().for_each(|worker| self.assert_refuses_new_cluster(worker));
+            for worker in &workers {
+                self.assert_refuses_new_cluster(worker);
+            }
             return self.restore_alone(name, &workers);
         }
 
@@ -220,7 +223,9 @@ impl Site {
     }
 
     fn reboot(&mut self, names: &[&'static str]) {
-        names.iter().for_each(|name| self.power_off(name));
+        for name in names {
+            self.power_off(name);
+        }
         for name in names {
             self.power_on(name, name);
             self.start(name);

@@ -136,14 +136,20 @@ fn partitioned_leader_is_elected_again(cluster: &Cluster) {
     cluster.await_ready(leader);
 
     progress(&format!("{leader} is the only candidate"));
-    others.iter().for_each(|name| cluster.kill(name));
+    for name in &others {
+        cluster.kill(name);
+    }
     for lease in LEASES {
         await_leader(cluster, lease, &[leader]);
     }
     cluster.deploy(leader, "elected-again", &[leader, "worker"]);
 
-    others.iter().for_each(|name| cluster.start(name));
-    others.iter().for_each(|name| cluster.await_ready(name));
+    for name in &others {
+        cluster.start(name);
+    }
+    for name in &others {
+        cluster.await_ready(name);
+    }
 }
 
 fn empty_store_is_refused(cluster: &Cluster) {

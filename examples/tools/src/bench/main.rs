@@ -154,5 +154,7 @@ async fn run(what: BenchSubcommand, peer_bin: Option<&Path>) -> Result<(), Failu
 
 /// Prints one line per measurement.
 fn print(figures: &[impl std::fmt::Display]) {
-    figures.iter().for_each(|figure| println!("{figure}"));
+    for figure in &figures {
+        println!("{figure}");
+    }
 }

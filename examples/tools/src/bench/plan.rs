@@ -46,7 +46,9 @@ fn schedule_by_node(full: &Simulation) -> Result<f64, Failure> {
     let pods: Vec<_> = placed.map(|pod| PodInfo { node_name: None, ..PodInfo::clone(pod) }).collect();
 
     let mut empty = full.fork();
-    pods.iter().for_each(|pod| drop(empty.remove(&pod.key)));
+    for pod in pods.iter() {
+        empty.remove(&pod.key);
+    }
     timed("scheduling by node", &pods, |pod| empty.place(pod).node.is_some())
 }
 

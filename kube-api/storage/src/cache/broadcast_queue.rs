@@ -283,7 +283,9 @@ mod tests {
                     }
                 }
             }
-            readers.iter().for_each(|(cursor, ..)| queue.leave(*cursor));
+            for (cursor, ..) in &readers {
+                queue.leave(*cursor);
+            }
             assert_eq!(
                 (queue.unread.len(), queue.terminated.len(), queue.bytes, queue.readers),
                 (0, 0, 0, 0)

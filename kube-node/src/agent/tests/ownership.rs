@@ -71,7 +71,9 @@ async fn orphan_cleanup_keeps_other_kubelets_pods_and_sockets() {
 async fn orphan_cleanup_removes_pods_left_by_older_kubelet_version() {
     let cluster = KubeletFixture::new();
     let dir = tempfile::tempdir().expect("a directory");
-    ["running", "gone", "noted"].into_iter().for_each(|uid| write_pod_files(dir.path(), uid));
+    for uid in ["running", "gone", "noted"] {
+        write_pod_files(dir.path(), uid);
+    }
     let other = dir.path().join("root/owners/fake/n2");
     fs::create_dir_all(&other).expect("a folder");
     fs::write(other.join("noted"), "").expect("a note");
@@ -87,7 +89,9 @@ async fn orphan_cleanup_removes_pods_left_by_older_kubelet_version() {
 async fn orphan_cleanup_removes_leftover_static_pod_identified_by_mirror_pod() {
     let cluster = KubeletFixture::new();
     let dir = tempfile::tempdir().expect("a directory");
-    ["hash", "other"].into_iter().for_each(|uid| write_pod_files(dir.path(), uid));
+    for uid in ["hash", "other"] {
+        write_pod_files(dir.path(), uid);
+    }
     let mut mirror = pod("etcd-n1", "Always", json!([{"name": "c", "image": "web"}]));
     mirror["metadata"]["annotations"] = json!({"kubernetes.io/config.mirror": "hash"});
     cluster.api.put("pods", mirror);

@@ -22,7 +22,9 @@ impl PrivateImageFixture {
             dir: tempfile::tempdir().expect("a directory"),
             pod_count: 0.into(),
         };
-        ["owner", "partner", "stranger"].into_iter().for_each(|user| node.put_secret(user, user));
+        for user in ["owner", "partner", "stranger"] {
+            node.put_secret(user, user);
+        }
         node.accept_users(&["owner", "partner"]);
         node
     }

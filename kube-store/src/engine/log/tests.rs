@@ -137,7 +137,9 @@ fn crash_image(engine: &LogEngine) -> tempfile::TempDir {
 fn crash_image_after(batches: &[Vec<PutOrDelete>]) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = open(dir.path()).unwrap();
-    batches.iter().for_each(|changes| engine.commit(&batch(changes)).unwrap());
+    for changes in batches.iter() {
+        engine.commit(&batch(changes)).unwrap();
+    }
     crash_image(&engine)
 }
 
@@ -163,7 +165,9 @@ fn log_never_serves_corrupted_byte() {
     let mut old = ModelKeyValues::new();
     let mut new = ModelKeyValues::new();
     batches.iter().take(2).for_each(|changes| apply(&mut old, changes));
-    batches.iter().for_each(|changes| apply(&mut new, changes));
+    for changes in batches.iter() {
+        apply(&mut new, changes);
+    }
     let path = segment_path(dir.path(), 1);
     let whole = fs::read(&path).unwrap();
     let engine = open(dir.path()).unwrap();

@@ -139,7 +139,9 @@ async fn peer_tls_rejects_certificate_from_untrusted_ca() {
     let (issuer, root) = new_ca();
     let (untrusted_issuer, _) = new_ca();
     let mut listeners = listeners(3).await;
-    listeners.iter_mut().for_each(|(_, url)| *url = url.replace("http://", "https://"));
+    for (_, url) in listeners.iter_mut() {
+        *url = url.replace("http://", "https://");
+    }
     // The third member trusts the cluster's CA, but its own certificate is signed by another CA.
     let tls = [&issuer, &issuer, &untrusted_issuer].map(|own| Some(TlsConfigs::new(own, &root)));
     let members = start_cluster_with(listeners, &tls).await;

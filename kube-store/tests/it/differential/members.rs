@@ -132,7 +132,9 @@ impl MemberIds {
     }
 
     fn normalize_all(&self, members: &mut [pb::Member]) {
-        members.iter_mut().for_each(|member| self.normalize(member));
+        for member in members.iter_mut() {
+            self.normalize(member);
+        }
         // The server sorted the members by their random IDs, so sort again.
         members.sort_by_key(|member| member.id);
     }

@@ -56,7 +56,9 @@ fn spdy_header_compression_interoperates_with_zlib() {
     assert_eq!(read.as_deref(), Ok(&frames[..2]));
     let mut encoder = FrameEncoder::new();
     let mut encoded = BytesMut::new();
-    frames.iter().for_each(|frame| encoder.encode(frame, &mut encoded));
+    for frame in frames.iter() {
+        encoder.encode(frame, &mut encoded);
+    }
     assert_eq!(decode_all(&mut FrameDecoder::new(), &mut encoded), Ok(frames));
 }
 

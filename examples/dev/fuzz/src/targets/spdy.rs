@@ -82,7 +82,9 @@ fn push_joined(frames: &mut Vec<Frame>, frame: Frame) {
 fn encode(frames: &[Frame]) -> Vec<u8> {
     let mut encoder = FrameEncoder::new();
     let mut bytes = BytesMut::new();
-    frames.iter().for_each(|frame| encoder.encode(frame, &mut bytes));
+    for frame in frames.iter() {
+        encoder.encode(frame, &mut bytes);
+    }
     bytes.into()
 }
 

@@ -158,7 +158,9 @@ fn command(program: &ApiServerBinary, store: &str, address: SocketAddr, pki: &Pa
         ("--client-ca-file", "ca.crt"),
         ("--service-account-signing-key-file", "sa.key"),
     ];
-    files.iter().for_each(|(flag, file)| _ = command.arg(flag).arg(pki.join(file)));
+    for (flag, file) in files {
+        command.arg(flag).arg(pki.join(file));
+    }
     command.args(program.extra_flags(pki));
     command
 }

@@ -26,7 +26,9 @@ impl NetNamespace {
             // The receiver is gone only if the caller panicked.
             let _ = id_sender.send(unshared.map(|()| gettid().as_raw_nonzero().to_string()));
             if unshared.is_ok() {
-                queue.iter().for_each(|work| work());
+                for work in &queue {
+                    work();
+                }
             }
         });
         let netns = Self { work, id: id_receiver.recv()?? };

@@ -167,7 +167,9 @@ impl ScaleHarness {
             ("relists", counted(stats.relists.take())),
         ];
         for (name, value) in figures {
-            value.into_iter().for_each(|value| self.record(&format!("{phase}-{name}"), value));
+            if let Some(value) = value {
+                self.record(&format!("{phase}-{name}"), value);
+            }
         }
         Ok(cpu - std::mem::replace(&mut self.phase_start, (Instant::now(), cpu)).1)
     }

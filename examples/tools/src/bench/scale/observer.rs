@@ -83,7 +83,9 @@ pub(super) async fn watch_pods(client: Rc<SimulatedClient>, state: Rc<RefCell<Ob
             ReflectorEvent::Listed(all, revision) => {
                 state.watch_checker.record_list(revision);
                 (state.pods, state.done) = Default::default();
-                all.into_iter().for_each(|pod| state.apply(pod, &ClientStats::default()));
+                for pod in all {
+                    state.apply(pod, &ClientStats::default());
+                }
             }
             ReflectorEvent::Applied(pod) => {
                 state.watch_checker.record_event(pod.metadata.revision());
@@ -99,7 +101,9 @@ pub(super) async fn watch_nodes(client: Rc<SimulatedClient>, state: Rc<RefCell<O
     loop {
         match nodes.next().await {
             ReflectorEvent::Listed(all, _) => {
-                all.into_iter().for_each(|node| state.borrow_mut().apply_node(node))
+                for node in all {
+                    state.borrow_mut().apply_node(node);
+                }
             }
             ReflectorEvent::Applied(node) | ReflectorEvent::Deleted(node) => {
                 state.borrow_mut().apply_node(node)

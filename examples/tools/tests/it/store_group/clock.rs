@@ -80,7 +80,9 @@ fn wall_clock_jumps_do_not_affect_leases_or_elections() {
         for hours in [1, -1, 24 * 365, 0] {
             set_clock_offset(&clocks[leader], hours * HOUR);
             load.wait_for_writes(WRITES_PER_FAULT).await;
-            clocks.iter().for_each(|clock| set_clock_offset(clock, -hours * HOUR));
+            for clock in &clocks {
+                set_clock_offset(clock, -hours * HOUR);
+            }
             load.wait_for_writes(WRITES_PER_FAULT).await;
             leased.assert_alive().await;
         }

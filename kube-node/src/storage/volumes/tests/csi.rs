@@ -154,9 +154,9 @@ async fn csi_calls_include_secrets_and_repeat_only_if_requires_republish() {
         let volume = json!({"csi": {"nodeStageSecretRef": secret("s"), "nodePublishSecretRef": secret("p")}});
         let CsiFixture { node, volumes, driver, .. } =
             &csi_fixture(json!({"podInfoOnMount": true, "requiresRepublish": republish}), volume).await;
-        ["s", "p"]
-            .into_iter()
-            .for_each(|name| node.put("secrets", "system", name, json!({"data": {name: "eA=="}})));
+        for name in ["s", "p"] {
+            node.put("secrets", "system", name, json!({"data": {name: "eA=="}}));
+        }
         mount(volumes, &pod_with_pvc("a", "one")).await.unwrap();
         assert_eq!(driver.take(), [r#"stage {"s"}"#, r#"publish {"p"}"#]);
         assert_eq!(driver.published.lock().pod.uid, "uid-a");

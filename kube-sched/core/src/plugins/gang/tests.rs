@@ -32,7 +32,9 @@ fn gang_is_gated_until_min_count_pods_exist() {
     let plugin = GangScheduling::default();
     let mut snapshot = cluster();
     let mut gate = |pod: &PodInfo, join: &[&PodInfo]| {
-        join.iter().for_each(|pod| _ = snapshot.gangs_mut().join(pod));
+        for pod in join {
+            snapshot.gangs_mut().join(pod);
+        }
         plugin.pre_enqueue(pod, &snapshot.gate_view()).map_err(|status| status.message())
     };
     let waiting = Err("waiting for minCount pods from a gang to appear in scheduling queue".to_owned());
@@ -61,7 +63,9 @@ async fn gang_waits_on_permit_until_min_count_assumed() {
     let plugin = GangScheduling::default();
     let mut snapshot = cluster();
     let [a, b, c, d] = ["a", "b", "c", "d"].map(|name| pod(name, "w", "gang", ""));
-    [&a, &b, &c, &d].iter().for_each(|pod| _ = snapshot.gangs_mut().join(pod));
+    for pod in [&a, &b, &c, &d] {
+        snapshot.gangs_mut().join(pod);
+    }
     let wait = |seconds| Ok(PermitDecision::Wait(Duration::from_secs(seconds)));
     assert_eq!(permit(&plugin, &snapshot, &a), wait(300));
     snapshot.assume(&a, &"n".into());

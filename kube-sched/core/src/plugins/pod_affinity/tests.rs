@@ -41,7 +41,9 @@ fn preferred(app: &str, weight: i32) -> Value {
 fn check(placed: &[(PodInfo, &str)], pod: &PodInfo, expected: [&str; 4]) {
     let mut snapshot = zones();
     snapshot.upsert_namespace("red", [("team".to_owned(), "red".to_owned())].into());
-    placed.iter().for_each(|(pod, node)| snapshot.assume(pod, &(*node).into()));
+    for (pod, node) in placed.iter() {
+        snapshot.assume(pod, &(*node).into());
+    }
     let plugin = InterPodAffinity::default();
     let mut filter = Filter::compile(&plugin, &Cycle { snapshot: &snapshot, pod });
     let found = ["a", "b", "c", "d"].map(|name| {
@@ -76,7 +78,9 @@ fn pod_affinity_score_weighs_preferred_terms() {
     let check =
         |plugin: InterPodAffinity, placed: &[(PodInfo, &str)], pod: &PodInfo, expected: Option<[i64; 4]>| {
             let mut snapshot = zones();
-            placed.iter().for_each(|(pod, node)| snapshot.assume(pod, &(*node).into()));
+            for (pod, node) in placed.iter() {
+                snapshot.assume(pod, &(*node).into());
+            }
             let nodes = ["a", "b", "c", "d"].map(|name| snapshot.node(name).unwrap().id());
             let found =
                 Score::compile(&plugin, &Cycle { snapshot: &snapshot, pod }, &nodes).map(|mut score| {

@@ -225,7 +225,7 @@ proptest! {
         pending in proptest::collection::vec(pod_params(), 1..5),
     ) {
         let (mut reference, mut snapshot) = (ReferenceCluster::default(), Snapshot::new());
-        changes.iter().for_each(|change| apply(change, &mut reference, &mut snapshot));
+for change in changes.iter() { apply(change, &mut reference, &mut snapshot); }
         let registry = Registry::default();
         let plugin = |name: &str| registry.build(name, &Value::Null).unwrap();
         let (affinity, spread) = (plugin("InterPodAffinity"), plugin("PodTopologySpread"));

@@ -277,7 +277,9 @@ async fn worker_join_removes_leftover_ca_keys_and_stale_cluster_files() {
     join(dir, MachineRole::Learner, 4).await;
     assert!(dir.join("pki/ca.key").exists());
     let leftovers = ["node.json", "ranges.json", "settings.json"];
-    leftovers.iter().for_each(|file| std::fs::write(dir.join(file), "{}").unwrap());
+    for file in leftovers.iter() {
+        std::fs::write(dir.join(file), "{}").unwrap();
+    }
     join(dir, MachineRole::Worker, usize::MAX).await;
     assert_eq!(PersistedJoinState::read(dir).unwrap().role, MachineRole::Worker);
     assert!(leftovers.iter().chain(&["pki"]).all(|file| !dir.join(file).exists()));

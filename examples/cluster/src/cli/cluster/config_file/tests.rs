@@ -28,7 +28,9 @@ fn machine_config(text: &str) -> MachineConfig {
 fn data_dir_with_files(files: &[(&str, &str)]) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     std::fs::create_dir(dir.path().join("pki")).unwrap();
-    files.iter().for_each(|(name, text)| std::fs::write(dir.path().join(name), text).unwrap());
+    for (name, text) in files {
+        std::fs::write(dir.path().join(name), text).unwrap();
+    }
     dir
 }
 

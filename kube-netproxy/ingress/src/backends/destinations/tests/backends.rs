@@ -55,7 +55,9 @@ fn backend_in_other_namespace_needs_policy_or_reference_grant() {
         ("kube-system", grant("team", "team", "web"), false),
     ] {
         let caches = caches(Some(&admitting(admitted)), slice("team", "own", "10.244.7.5"));
-        grant.iter().for_each(|grant| insert(&caches.grants, grant.clone()));
+        if let Some(grant) = &grant {
+            insert(&caches.grants, grant.clone());
+        }
 
         for host in ["web.bank.svc", "own.team.svc", "10.96.0.9", "198.51.100.80"] {
             assert_eq!(

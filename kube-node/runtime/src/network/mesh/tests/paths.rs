@@ -11,7 +11,9 @@ const ANSWERS_PROBES: &str = "10.1.0.255/32 is local";
 /// Returns the local node and the node `near` on its link, both of which have published `mode`.
 fn two_nodes(mode: Mode) -> MeshPeers {
     let mut peers = parse_peers(&format!("{LOCAL_NODE}near 192.0.2.11 10.1.1.0/24"));
-    peers.values_mut().for_each(|peer| peer.annotations.mode = Some(mode));
+    for peer in peers.values_mut() {
+        peer.annotations.mode = Some(mode);
+    }
     peers
 }
 

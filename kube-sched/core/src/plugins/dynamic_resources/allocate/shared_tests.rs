@@ -63,8 +63,9 @@ fn shared_device_search_backtracks_and_honours_distinct_attribute() {
 fn shared_device_consumes_counters_once() {
     let counters = json!({"c": {"value": "1"}});
     let mut list = [shared_device("d"), shared_device("e")];
-    list.iter_mut()
-        .for_each(|device| device["consumesCounters"] = json!([{"counterSet": "s", "counters": counters}]));
+    for device in list.iter_mut() {
+        device["consumesCounters"] = json!([{"counterSet": "s", "counters": counters}]);
+    }
     let mut devices = devices(&[slice(
         "s",
         json!({"devices": list, "sharedCounters": [{"name": "s", "counters": counters}]}),
