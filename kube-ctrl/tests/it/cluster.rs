@@ -64,8 +64,8 @@ impl ApiServerVariant {
         match self {
             Self::Fake => {
                 let fake = FakeApiServer::new(clock);
-                for stored in stored {
-                    fake.seed(stored.plural, stored.object);
+                for preloaded in stored {
+                    fake.seed(preloaded.plural, preloaded.object);
                 }
                 (fake.client(), None)
             }

@@ -103,10 +103,10 @@ fn random_cluster(random: &mut Rng, is_ipv6: bool) -> (Policies, Value) {
         let object = json!({"metadata": {"name": namespace, "labels": {"team": namespace}}});
         state.set_namespace(&serde_json::from_value(object).expect("a namespace"));
     }
-    for pod in pods {
+    for pod in &pods {
         state.set_pod(&serde_json::from_value(pod.clone()).expect("a pod"));
     }
-    for policy in policies {
+    for policy in &policies {
         state.set_policy(&serde_json::from_value(policy.clone()).expect("a policy"));
     }
     (state, json!({"pods": pods, "policies": policies}))

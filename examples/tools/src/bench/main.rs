@@ -154,7 +154,7 @@ async fn run(what: BenchSubcommand, peer_bin: Option<&Path>) -> Result<(), Failu
 
 /// Prints one line per measurement.
 fn print(figures: &[impl std::fmt::Display]) {
-    for figure in &figures {
+    for figure in figures {
         println!("{figure}");
     }
 }

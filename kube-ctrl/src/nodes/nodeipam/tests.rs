@@ -51,7 +51,7 @@ async fn node_ipam_reuses_cidr_once_no_node_overlaps_it() {
         serde_json::from_value::<Node>(json!({"metadata": {"name": name}, "spec": {"podCIDR": cidr}}))
             .unwrap()
     });
-    for node in nodes {
+    for node in &nodes {
         ipam.nodes.apply(node.clone());
     }
     assert_eq!(first_free(), "10.0.2.0/24");
