@@ -50,22 +50,31 @@ struct TlsPublisher {
     proxies: Option<FrontProxies>,
 }
 
-/// A file that is unreadable or has invalid contents.
+/// An error from loading certificates and keys from their files. The message includes the cause.
 #[derive(Debug, thiserror::Error)]
-#[error("{}: {cause}", path.display())]
-pub(super) struct FileError {
-    path: PathBuf,
-    cause: BoxError,
+#[non_exhaustive]
+pub enum TlsFileError {
+    /// A file is unreadable or has invalid contents.
+    #[error("{}: {source}", path.display())]
+    File {
+        /// The file's path.
+        path: PathBuf,
+        /// The error from reading or parsing it.
+        source: BoxError,
+    },
+    /// The files do not form a valid TLS configuration.
+    #[error("{}", message_with_cause(.0))]
+    Config(#[from] TlsError),
 }
 
-impl FileError {
-    pub(super) fn new(path: &Path, cause: impl Into<BoxError>) -> Self {
-        Self { path: path.to_owned(), cause: cause.into() }
+impl TlsFileError {
+    pub(super) fn file(path: &Path, source: impl Into<BoxError>) -> Self {
+        Self::File { path: path.to_owned(), source: source.into() }
     }
 }
 
-pub(super) fn read(path: &Path) -> Result<String, FileError> {
-    kube_shared_base::text::read(path).map_err(|error| FileError::new(path, error))
+pub(super) fn read(path: &Path) -> Result<String, TlsFileError> {
+    kube_shared_base::text::read(path).map_err(|error| TlsFileError::file(path, error))
 }
 
 impl TlsFiles {
@@ -86,10 +95,10 @@ impl TlsFiles {
     /// within a tokio runtime.
     ///
     /// # Errors
-    /// Returns a human-readable message if the files are unreadable or invalid.
-    pub fn follow(self, config: &mut ServeConfig) -> Result<Arc<rustls::ServerConfig>, String> {
-        let contents = self.read_files().map_err(|error| error.to_string())?;
-        let loaded = self.load(&contents).map_err(|error| message_with_cause(&error))?;
+    /// Fails if the files are unreadable or invalid.
+    pub fn follow(self, config: &mut ServeConfig) -> Result<Arc<rustls::ServerConfig>, TlsFileError> {
+        let contents = self.read_files()?;
+        let loaded = self.load(&contents)?;
 
         let publisher = TlsPublisher {
             config: watch::Sender::new(Arc::clone(&loaded.config)),
@@ -104,7 +113,7 @@ impl TlsFiles {
         Ok(loaded.config)
     }
 
-    fn read_files(&self) -> Result<TlsFileContents, FileError> {
+    fn read_files(&self) -> Result<TlsFileContents, TlsFileError> {
         Ok(TlsFileContents {
             certificate: read(&self.certificate)?,
             key: read(&self.key)?,
@@ -216,6 +225,6 @@ mod tests {
         let mut files = TlsFiles::new(path("c"), path("k"), path("a"));
         files.proxies_ca = Some(path("a"));
         let error = files.follow(&mut ServeConfig::default()).unwrap_err();
-        assert!(error.contains("must differ from the client CA"), "{error}");
+        assert!(error.to_string().contains("must differ from the client CA"), "{error}");
     }
 }

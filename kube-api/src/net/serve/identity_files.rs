@@ -12,7 +12,7 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, SignatureScheme};
 
-use super::files::{FileError, read};
+use super::files::{TlsFileError, read};
 use super::tls::certificates;
 
 /// A reloadable PEM certificate and key, for a client or a server. Each handshake uses the current files.
@@ -42,14 +42,14 @@ impl IdentityFiles {
     /// Loads the certificate and key files.
     ///
     /// # Errors
-    /// Returns a human-readable message if the files are unreadable or invalid.
-    pub fn open(certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Result<Arc<Self>, String> {
+    /// Fails if the files are unreadable or invalid.
+    pub fn open(certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Result<Arc<Self>, TlsFileError> {
         let certificate: PathBuf = certificate.into();
         let key: PathBuf = key.into();
 
         // The times are read first, so that a change during the load causes another one.
         let modified = ModificationTimes::read(&certificate, &key);
-        let identity = load(&certificate, &key).map_err(|error| error.to_string())?;
+        let identity = load(&certificate, &key)?;
         let loaded = Mutex::new(LoadedIdentity { modified, identity });
         Ok(Arc::new(Self { certificate, key, loaded }))
     }
@@ -104,13 +104,13 @@ fn modification_time(path: &Path) -> Option<SystemTime> {
     path.metadata().and_then(|metadata| metadata.modified()).ok()
 }
 
-fn load(certificate: &Path, key: &Path) -> Result<Arc<CertifiedKey>, FileError> {
+fn load(certificate: &Path, key: &Path) -> Result<Arc<CertifiedKey>, TlsFileError> {
     let chain = certificates(&read(certificate)?, "the certificate")
-        .map_err(|error| FileError::new(certificate, error))?;
-    let private_key =
-        PrivateKeyDer::from_pem_slice(read(key)?.as_bytes()).map_err(|error| FileError::new(key, error))?;
+        .map_err(|error| TlsFileError::file(certificate, error))?;
+    let private_key = PrivateKeyDer::from_pem_slice(read(key)?.as_bytes())
+        .map_err(|error| TlsFileError::file(key, error))?;
     let identity = CertifiedKey::from_der(chain, private_key, &kube_shared_transport::crypto_provider())
-        .map_err(|error| FileError::new(certificate, error))?;
+        .map_err(|error| TlsFileError::file(certificate, error))?;
     Ok(Arc::new(identity))
 }
 

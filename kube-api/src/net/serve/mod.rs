@@ -54,7 +54,7 @@ pub(crate) use certificate::{CertificateInfo, FrontProxyCertificate};
 pub(crate) use client_auth::RejectedCertificate;
 pub use config::ServeConfig;
 pub(crate) use connection::ListenerShutdown;
-pub use files::TlsFiles;
+pub use files::{TlsFileError, TlsFiles};
 pub use front_proxy::FrontProxies;
 pub use identity_files::IdentityFiles;
 pub use tls::{TlsError, TlsLimits, tls_config};

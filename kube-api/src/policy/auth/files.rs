@@ -1,13 +1,13 @@
 //! Authentication and authorization configuration files that are reloaded while the server runs.
 
-use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::{fmt, io};
 
 use async_trait::async_trait;
 use kube_api_http::user::User;
 use kube_api_pki::token::TokenError;
-use kube_api_storage::reload::{ConfigReloadMetrics, WatchedConfigFile};
+use kube_api_storage::reload::{ConfigReadError, ConfigReloadMetrics, WatchedConfigFile};
 use kube_shared_base::Clock;
 use parking_lot::RwLock;
 
@@ -16,6 +16,38 @@ use super::{
     Anonymous, AuthenticationConfiguration, AuthorizationConfiguration, AuthorizationMode, AuthorizationStep,
     Authorizer, ConfigurationError, Decision, OidcUsers, Request, RuleList, TokenAuthenticator, TokenOwner,
 };
+
+/// An error from loading an [`AuthenticationFile`] or an [`AuthorizationFile`]. The message includes the cause.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ConfigFileError {
+    /// The file cannot be read.
+    #[error("{}: {source}", path.display())]
+    Unreadable {
+        /// The file's path.
+        path: PathBuf,
+        /// The error from reading it.
+        source: io::Error,
+    },
+    /// The file's contents are invalid.
+    #[error("{}: {source}", path.display())]
+    Invalid {
+        /// The file's path.
+        path: PathBuf,
+        /// The error from parsing or validating it.
+        source: ConfigurationError,
+    },
+}
+
+impl ConfigFileError {
+    fn unreadable(error: ConfigReadError) -> Self {
+        Self::Unreadable { path: error.path, source: error.source }
+    }
+
+    fn invalid(file: &WatchedConfigFile, source: ConfigurationError) -> Self {
+        Self::Invalid { path: file.path().to_owned(), source }
+    }
+}
 
 /// The reason why a changed file is not applied. The previous configuration stays in effect.
 #[derive(Debug, thiserror::Error)]
@@ -77,13 +109,13 @@ impl AuthenticationFile {
     /// provider may use.
     ///
     /// # Errors
-    /// Returns a human-readable message if the file is unreadable or invalid.
-    pub fn open(path: impl Into<PathBuf>, own: &[String]) -> Result<Self, String> {
+    /// Fails if the file is unreadable or invalid.
+    pub fn open(path: impl Into<PathBuf>, own: &[String]) -> Result<Self, ConfigFileError> {
         let watched =
-            WatchedConfigFile::open(path.into(), "authentication").map_err(|error| error.to_string())?;
+            WatchedConfigFile::open(path.into(), "authentication").map_err(ConfigFileError::unreadable)?;
         let parsed = AuthenticationConfiguration::from_yaml(watched.text(), own, Clock::system());
         let AuthenticationConfiguration { users, anonymous } =
-            parsed.map_err(|error| watched.format_error(error))?;
+            parsed.map_err(|error| ConfigFileError::invalid(&watched, error))?;
         Ok(Self {
             watched,
             disallowed_issuers: own.to_vec(),
@@ -100,7 +132,7 @@ impl AuthenticationFile {
     pub(super) fn into_authenticator(self) -> Arc<dyn TokenAuthenticator> {
         let Self { watched, disallowed_issuers, users, anonymous } = self;
         tokio::spawn(watched.run(Arc::downgrade(&users), move |users, text| {
-            users.reload(text, &disallowed_issuers, anonymous.as_ref()).map_err(|error| error.to_string())
+            users.reload(text, &disallowed_issuers, anonymous.as_ref())
         }));
         users
     }
@@ -119,12 +151,12 @@ impl AuthorizationFile {
     /// Loads the file and the kubeconfigs that it references.
     ///
     /// # Errors
-    /// Returns a human-readable message if the file is unreadable or invalid.
-    pub fn open(path: impl Into<PathBuf>) -> Result<Self, String> {
+    /// Fails if the file is unreadable or invalid.
+    pub fn open(path: impl Into<PathBuf>) -> Result<Self, ConfigFileError> {
         let watched =
-            WatchedConfigFile::open(path.into(), "authorization").map_err(|error| error.to_string())?;
+            WatchedConfigFile::open(path.into(), "authorization").map_err(ConfigFileError::unreadable)?;
         let parsed = AuthorizationConfiguration::from_yaml(watched.text());
-        let authorizers = parsed.map_err(|error| watched.format_error(error))?.authorizers;
+        let authorizers = parsed.map_err(|error| ConfigFileError::invalid(&watched, error))?.authorizers;
         Ok(Self { watched, authorizers })
     }
 
@@ -153,9 +185,7 @@ impl ReloadableAuthorizer {
         current: UnionAuthorizer,
     ) -> Arc<dyn Authorizer> {
         let authorizer = Arc::new(Self { first, started, current: RwLock::new(Arc::new(current)) });
-        tokio::spawn(watched.run(Arc::downgrade(&authorizer), |authorizer, text| {
-            authorizer.reload(text).map_err(|error| error.to_string())
-        }));
+        tokio::spawn(watched.run(Arc::downgrade(&authorizer), Self::reload));
         authorizer
     }
 

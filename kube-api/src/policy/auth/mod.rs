@@ -68,7 +68,7 @@ pub use authorize::{Authorizer, SystemAuthorizer};
 pub use bearer::{StaticTokens, StaticTokensError, TokenAuthenticator, TokenOwner};
 pub use chain::AuthorizationMode;
 pub use configuration::ConfigurationError;
-pub use files::{AuthenticationFile, AuthorizationFile};
+pub use files::{AuthenticationFile, AuthorizationFile, ConfigFileError};
 pub use front_proxy::RequestHeaders;
 pub use oidc::{AuthenticationConfiguration, ClassicProvider, OidcUsers};
 pub use rbac::PolicyRule;

@@ -29,10 +29,10 @@ pub struct WatchedConfigFile {
 
 /// A configuration file cannot be read. The message includes the cause.
 #[derive(Debug, thiserror::Error)]
-#[error("{}: {cause}", .path.display())]
+#[error("{}: {source}", .path.display())]
 pub struct ConfigReadError {
-    path: PathBuf,
-    cause: std::io::Error,
+    pub path: PathBuf,
+    pub source: std::io::Error,
 }
 
 impl WatchedConfigFile {
@@ -40,10 +40,14 @@ impl WatchedConfigFile {
     pub fn open(path: PathBuf, subject: &'static str) -> Result<Self, ConfigReadError> {
         let text = match kube_shared_base::text::read(&path) {
             Ok(text) => text,
-            Err(cause) => return Err(ConfigReadError { path, cause }),
+            Err(source) => return Err(ConfigReadError { path, source }),
         };
         let reloads = Arc::new(ConfigReloadMetrics::new(subject, text.as_bytes()));
         Ok(Self { path, text, reloads })
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
     }
 
     pub fn text(&self) -> &str {
@@ -52,11 +56,6 @@ impl WatchedConfigFile {
 
     pub fn reloads(&self) -> Arc<ConfigReloadMetrics> {
         Arc::clone(&self.reloads)
-    }
-
-    /// Prefixes an error message with the file's path.
-    pub fn format_error(&self, error: impl Display) -> String {
-        format!("{}: {error}", self.path.display())
     }
 
     /// Polls the file and calls `apply` with its contents whenever they change, until `target` is dropped.
