@@ -23,9 +23,22 @@ const MAX_CAUSE_CHARS: usize = 300;
 static PATH: LazyLock<PathBuf> = LazyLock::new(find_path);
 static HAS_CLUSTER_CLI: AtomicBool = AtomicBool::new(false);
 
+/// The reason why a machine cannot switch to its installed binary.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum InstalledBinaryError {
+    #[error("its program does not have the command line of `cluster`")]
+    NoClusterCli,
+    #[error("{}", reason("does not run", .0))]
+    NotRunnable(#[source] RunError),
+    #[error("{}", reason("is a release without `cluster upgrade`", .0))]
+    NoUpgradeCommand(#[source] RunError),
+    #[error("{}", reason("refuses the configuration", .0))]
+    ConfigRejected(#[source] RunError),
+}
+
 /// A failed run of the installed binary.
 #[derive(Debug, thiserror::Error)]
-enum RunError {
+pub(crate) enum RunError {
     #[error(transparent)]
     Spawn(#[from] io::Error),
     #[error("it does not exit")]
@@ -69,26 +82,21 @@ pub(crate) fn is_running(file: &Path) -> bool {
     is_same_file(file, Path::new(RUNNING))
 }
 
-/// Checks that the installed binary runs, and accepts this machine's configuration and data directory. The error is
-/// the reason that the machine gives to the rollout.
-pub(crate) async fn check_installed() -> Result<InstalledBinary, String> {
+/// Checks that the installed binary runs, and accepts this machine's configuration and data directory.
+pub(crate) async fn check_installed() -> Result<InstalledBinary, InstalledBinaryError> {
     if !HAS_CLUSTER_CLI.load(Ordering::Relaxed) {
-        return Err("its program does not have the command line of `cluster`".into());
+        return Err(InstalledBinaryError::NoClusterCli);
     }
 
-    let version = run(&["--version"], Vec::new()).await.map_err(|error| reason("does not run", &error))?;
+    let version = run(&["--version"], Vec::new()).await.map_err(InstalledBinaryError::NotRunnable)?;
     let build = version.split_once(' ').map_or(&*version, |(_, build)| build).to_owned();
 
     let is_running = is_running(path());
     if !is_running {
-        run(&["upgrade", "--help"], Vec::new())
-            .await
-            .map_err(|error| reason("is a release without `cluster upgrade`", &error))?;
+        run(&["upgrade", "--help"], Vec::new()).await.map_err(InstalledBinaryError::NoUpgradeCommand)?;
 
         let flags = std::env::args_os().skip(1).collect();
-        run(&["config", "validate"], flags)
-            .await
-            .map_err(|error| reason("refuses the configuration", &error))?;
+        run(&["config", "validate"], flags).await.map_err(InstalledBinaryError::ConfigRejected)?;
     }
     Ok(InstalledBinary { path: path().display().to_string(), build, is_running })
 }

@@ -52,7 +52,7 @@ pub(super) async fn run() -> Result<Vec<Measurement>, Failure> {
 
 /// A DNS server on its own thread, so that its CPU time can be measured separately.
 struct DnsServerThread {
-    thread: std::thread::JoinHandle<Result<Duration, String>>,
+    thread: std::thread::JoinHandle<Result<Duration, Failure>>,
     shutdown: CancellationToken,
 }
 
@@ -61,15 +61,14 @@ impl DnsServerThread {
         let (ready, address) = tokio::sync::oneshot::channel();
         let shutdown = CancellationToken::new();
         let stop = shutdown.clone();
-        let thread =
-            std::thread::spawn(move || serve(client, ready, stop).map_err(|error| error.to_string()));
+        let thread = std::thread::spawn(move || serve(client, ready, stop));
         Ok((address.await?, Self { thread, shutdown }))
     }
 
     /// Stops the server and returns the CPU time that it used.
     fn stop(self) -> Result<Duration, Failure> {
         self.shutdown.cancel();
-        Ok(self.thread.join().map_err(|_| "cluster DNS panicked")??)
+        self.thread.join().map_err(|_| "cluster DNS panicked")?
     }
 }
 
@@ -139,20 +138,21 @@ fn encode_query(service: &str) -> Vec<u8> {
 }
 
 /// Sends all queries and checks each response.
-fn send_queries(server: SocketAddr) -> Result<(), String> {
-    let socket = UdpSocket::bind("127.0.0.1:0").map_err(|error| error.to_string())?;
-    let prepared = socket.connect(server).and_then(|()| socket.set_read_timeout(Some(RESPONSE_TIMEOUT)));
-    prepared.map_err(|error| error.to_string())?;
+fn send_queries(server: SocketAddr) -> Result<(), Failure> {
+    let socket = UdpSocket::bind("127.0.0.1:0")?;
+    socket.connect(server)?;
+    socket.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
+
     let mut response = [0; 512];
     for n in 0..QUERIES + WINDOW {
         if n < QUERIES {
-            socket.send(&encode_query(&format!("s{}", n % SERVICES))).map_err(|error| error.to_string())?;
+            socket.send(&encode_query(&format!("s{}", n % SERVICES)))?;
         }
         if n >= WINDOW {
             socket.recv(&mut response).map_err(|error| format!("no answer: {error}"))?;
             // Expects RCODE 0 and exactly one answer record.
             if response[3] & 15 != 0 || response[7] != 1 {
-                return Err(format!("a wrong answer: {:?}", &response[..12]));
+                return Err(format!("a wrong answer: {:?}", &response[..12]).into());
             }
         }
     }

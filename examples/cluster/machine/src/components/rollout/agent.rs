@@ -276,7 +276,7 @@ impl<'s> RolloutAgent<'s> {
         let id = stored.binary_check.as_ref()?;
         let result = match node.binary(id) {
             Some(reported) => reported.clone(),
-            None => self.check_binary().await,
+            None => self.check_binary().await.map_err(|error| error.to_string()),
         };
         Some(BinaryCheck { id: id.clone(), result })
     }
@@ -349,16 +349,15 @@ impl<'s> RolloutAgent<'s> {
         Ok(())
     }
 
-    /// Checks that the machine can switch to its installed binary. The error is the text of the [`BinaryCheck`] that
-    /// is stored on the Node.
-    async fn check_binary(&self) -> Result<InstalledBinary, String> {
+    /// Checks that the machine can switch to its installed binary.
+    async fn check_binary(&self) -> Result<InstalledBinary, Failure> {
         let installed = executable::check_installed().await?;
         if installed.is_running {
             return Ok(installed);
         }
 
         if self.coordinator.is_some() {
-            backups::check_room_for_upgrade(self.dir).map_err(|error| error.to_string())?;
+            backups::check_room_for_upgrade(self.dir)?;
         }
         if self.spec.node.runtime == RuntimeKind::Embedded {
             // The binary goes into the demo's image, and into that of the static pods.
