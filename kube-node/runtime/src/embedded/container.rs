@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use backon::{ConstantBuilder, Retryable};
 use kube_node_host::cgroup::resources::limits;
 use kube_node_host::private::create_private_dir;
 use kube_node_seam::{
@@ -28,9 +29,9 @@ const START_ERROR_EXIT_CODE: i32 = 128;
 /// The time to wait for a process to exit after SIGKILL. A process that takes longer is stuck in the kernel,
 /// which is reported as an error.
 const KILL_TIMEOUT: Duration = Duration::from_secs(30);
-/// How often, and at which interval, a pod's limits are retried while the kernel releases removed cgroups.
-const CGROUP_RELEASE_POLLS: usize = 40;
-const CGROUP_RELEASE_INTERVAL: Duration = Duration::from_millis(50);
+/// The retry policy for applying a pod's limits while the kernel releases removed cgroups.
+const CGROUP_RELEASE_BACKOFF: ConstantBuilder =
+    ConstantBuilder::new().with_delay(Duration::from_millis(50)).with_max_times(40);
 
 impl EmbeddedRuntime {
     pub(super) async fn create_container_inner(
@@ -182,15 +183,9 @@ impl EmbeddedRuntime {
         }
 
         // The kernel forgets a removed cgroup only some tens of milliseconds later.
-        if !exited_cgroups.is_empty() && !self.inner.hierarchies.is_unified() {
-            for _ in 0..CGROUP_RELEASE_POLLS {
-                if self.apply_cgroup_limits(pod_cgroup.clone(), resources).await.is_ok() {
-                    return Ok(());
-                }
-                tokio::time::sleep(CGROUP_RELEASE_INTERVAL).await;
-            }
-        }
-        self.apply_cgroup_limits(pod_cgroup, resources).await
+        let is_release_pending = !exited_cgroups.is_empty() && !self.inner.hierarchies.is_unified();
+        let apply = || self.apply_cgroup_limits(pod_cgroup.clone(), resources);
+        apply.retry(CGROUP_RELEASE_BACKOFF).when(|_| is_release_pending).await
     }
 
     async fn apply_cgroup_limits(&self, cgroup: String, resources: &Resources) -> Result<()> {
