@@ -84,7 +84,7 @@ impl Orphans {
     }
 
     async fn kill_node(&self, holder: &Path) -> Result<(), Failure> {
-        let Some(member) = Process::at(holder) else { return Ok(()) };
+        let Some(member) = Process::at(holder)? else { return Ok(()) };
 
         // The PID may have been reused since the holder was found.
         if !has_role(holder, rootless::HOLDER_ARGUMENT, &self.dir) {

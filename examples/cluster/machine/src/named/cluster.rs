@@ -150,9 +150,9 @@ impl NamedCluster {
     /// Returns the state of the nodes, and the addresses on the host.
     ///
     /// # Errors
-    /// Fails if the supervisor runs and does not respond.
+    /// Fails if the supervisor runs and does not respond, or if the state of a process cannot be read.
     pub async fn status(&self) -> Result<ClusterStatus, Error> {
-        let supervisor = self.supervisor();
+        let supervisor = self.supervisor()?;
         let endpoints = match supervisor {
             Some(_) => self.call(Request::Endpoints, STATUS_TIMEOUT).await?,
             None => Vec::new(),
@@ -167,7 +167,7 @@ impl NamedCluster {
         Ok(ClusterStatus {
             name: self.name().to_owned(),
             pid: supervisor.as_ref().map(|supervisor| supervisor.process.pid),
-            nodes: self.nodes().into_iter().map(node_status).collect(),
+            nodes: self.nodes().into_iter().map(node_status).collect::<Result<_, _>>()?,
             endpoints,
             limitations,
         })
@@ -351,7 +351,7 @@ impl NamedCluster {
 
     /// Refuses unless most control plane nodes run once `starting` does.
     pub(super) fn require_control_plane(&self, starting: &NamedNode) -> Result<(), Error> {
-        if self.supervisor().is_some() && readiness::has_quorum_with(starting, &self.nodes()) {
+        if self.supervisor()?.is_some() && readiness::has_quorum_with(starting, &self.nodes()) {
             return Ok(());
         }
         Err(Error::new(
@@ -386,13 +386,16 @@ impl NamedCluster {
         self.spec().context.as_deref().map_or(ContextName::Default(self.name()), ContextName::Exact)
     }
 
-    fn supervisor(&self) -> Option<Holder> {
-        layout::read_process::<Holder>(&self.dir, SUPERVISOR).filter(|holder| holder.process.is_running())
+    fn supervisor(&self) -> Result<Option<Holder>, Failure> {
+        match layout::read_process::<Holder>(&self.dir, SUPERVISOR)? {
+            Some(holder) if holder.process.is_running()? => Ok(Some(holder)),
+            _ => Ok(None),
+        }
     }
 
     async fn start_supervisor(&self) -> Result<(), Failure> {
         let lock = self.lock().await?;
-        if self.supervisor().is_some() {
+        if self.supervisor()?.is_some() {
             return Ok(());
         }
 
@@ -420,7 +423,8 @@ impl NamedCluster {
 
     /// Asks a node's kubelet to stop its pods. They stay stopped until the result is dropped.
     async fn ask_kubelet(&self, node: &NamedNode) -> Option<StoppedPods> {
-        let init = node.init()?;
+        // `stop_remaining_pods` reports a node whose state cannot be read.
+        let init = node.init().ok()??;
         match within(self.stop_timeout(), stop_socket::stop_pods(&init, self.max_grace_period)).await {
             Ok(stopped) => Some(stopped),
             Err(error) => {
@@ -432,7 +436,7 @@ impl NamedCluster {
 
     /// Stops the static pods and those that the kubelet has not, and kills the node before its machine starts again.
     async fn stop_remaining_pods(&self, node: &NamedNode) -> Result<(), Failure> {
-        let Some(init) = node.init() else { return Ok(()) };
+        let Some(init) = node.init()? else { return Ok(()) };
 
         // A node has to stop even if it is broken, or runs an earlier release that does not know the request.
         let stopping = run_in(node, AdminRequest::StopPods { max_grace_period: self.max_grace_period });
@@ -447,7 +451,7 @@ impl NamedCluster {
     }
 
     pub(super) async fn kill_node(&self, node: &NamedNode) -> Result<(), Failure> {
-        if self.supervisor().is_some() {
+        if self.supervisor()?.is_some() {
             self.call(Request::StopNode(node.name.clone()), START_TIMEOUT).await?;
         }
         Ok(())
@@ -455,13 +459,15 @@ impl NamedCluster {
 
     /// Ends the processes, which take their mounts and networks along, and removes their cgroups.
     async fn kill(&self) -> Result<(), Failure> {
-        let Some(supervisor) = layout::read_process::<Holder>(&self.dir, SUPERVISOR) else { return Ok(()) };
+        let Some(supervisor) = layout::read_process::<Holder>(&self.dir, SUPERVISOR)? else { return Ok(()) };
         supervisor.process.kill().await?;
-        for init in self.nodes().iter().filter_map(NamedNode::init) {
-            init.kill().await?;
+        for node in self.nodes() {
+            if let Some(init) = node.init()? {
+                init.kill().await?;
+            }
         }
 
-        if supervisor.process.is_from_this_boot() {
+        if supervisor.process.is_from_this_boot()? {
             cgroup::remove(supervisor.cgroup.as_deref());
         }
         json_file::remove(&layout::process_file(&self.dir, SUPERVISOR))
@@ -534,9 +540,9 @@ fn launch_supervisor(dir: &Path) -> Result<(), Failure> {
     starting.keep()
 }
 
-fn node_status(node: NamedNode) -> NodeStatus {
-    let pid = node.init().map(|init| init.pid);
-    NodeStatus { role: node.role(), ip: node.ip, name: node.name, pid }
+fn node_status(node: NamedNode) -> Result<NodeStatus, Failure> {
+    let pid = node.init()?.map(|init| init.pid);
+    Ok(NodeStatus { role: node.role(), ip: node.ip, name: node.name, pid })
 }
 
 fn rootless_limitations(supervisor: &Holder) -> Vec<String> {

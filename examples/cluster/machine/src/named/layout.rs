@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::failure::about;
 use kube_cluster_programs::json_file;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -116,20 +117,29 @@ pub(super) fn write_process(dir: &Path, name: &str, process: &impl Serialize) ->
         .map_err(|error| format!("{}: {error}", file.display()).into())
 }
 
-/// Returns a recorded process, which may have exited.
-pub(super) fn read_process<T: DeserializeOwned>(dir: &Path, name: &str) -> Option<T> {
-    let record = match json_file::read::<ProcessRecord<T>>(&process_file(dir, name)) {
-        Ok(record) => record?,
+/// Returns a recorded process, which may have exited. A record that cannot be read is an error, because its process
+/// may still run.
+pub(super) fn read_process<T: DeserializeOwned>(dir: &Path, name: &str) -> Result<Option<T>, Failure> {
+    let file = process_file(dir, name);
+    let bytes = match fs::read(&file) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(about(file.display(), &error).into()),
+    };
+
+    let record: ProcessRecord<T> = match serde_json::from_slice(&bytes) {
+        Ok(record) => record,
         // The record is not synced, so a power loss may have damaged it.
         Err(error) => {
-            tracing::debug!(%error, process = name, "ignoring a process record that cannot be read");
-            return None;
+            tracing::debug!(%error, process = name, "ignoring a damaged process record");
+            return Ok(None);
         }
     };
-    if record.directory != identity(dir).ok()? {
-        return None;
+
+    if record.directory != identity(dir).map_err(|error| about(dir.display(), &error))? {
+        return Ok(None);
     }
-    Some(record.process)
+    Ok(Some(record.process))
 }
 
 pub(super) fn process_file(dir: &Path, name: &str) -> PathBuf {

@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::process::Command;
 
+use kube_cluster_compose::Failure;
 use kube_cluster_programs::failure::ErrorKind;
 
 use super::layout::{self, CONFIG, NODE_DATA_DIR, NODES};
@@ -52,9 +53,10 @@ impl NamedNode {
         &self.spec
     }
 
-    /// Whether the node has been started, and has not stopped since.
+    /// Whether the node has been started, and has not stopped since. A node whose state cannot be read counts as
+    /// running.
     pub fn is_running(&self) -> bool {
-        self.init().is_some()
+        !matches!(self.init(), Ok(None))
     }
 
     /// Returns a command that runs `program` as root of the node. The node has the host's `/usr`, and this
@@ -65,7 +67,7 @@ impl NamedNode {
     pub fn command(&self, program: impl AsRef<OsStr>) -> Result<Command, Error> {
         helper::require_hook()?;
         let init = self
-            .init()
+            .init()?
             .ok_or_else(|| Error::new(ErrorKind::Refused, format!("the node {} is stopped", self.name)))?;
 
         let mut command = helper::command(helper::ENTER);
@@ -74,8 +76,11 @@ impl NamedNode {
     }
 
     /// Returns the node's first process, if it is running.
-    pub(super) fn init(&self) -> Option<Process> {
-        layout::read_process(&self.cluster_dir, &self.name).filter(Process::is_running)
+    pub(super) fn init(&self) -> Result<Option<Process>, Failure> {
+        match layout::read_process::<Process>(&self.cluster_dir, &self.name)? {
+            Some(init) if init.is_running()? => Ok(Some(init)),
+            _ => Ok(None),
+        }
     }
 
     pub(super) fn root(&self) -> PathBuf {

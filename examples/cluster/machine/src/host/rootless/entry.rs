@@ -39,7 +39,7 @@ enum EntryError {
 /// mount and IPC namespaces and re-executes the process, and the second enters the network namespace.
 pub(crate) fn enter(holder: &str) -> Result<(), Failure> {
     let holder: Process = serde_json::from_str(holder)?;
-    let pidfd = holder.open().ok_or(HolderError::Exited)?;
+    let pidfd = holder.open()?.ok_or(HolderError::Exited)?;
 
     let is_first_run =
         fs::read_link("/proc/self/ns/user")? != fs::read_link(holder.proc_dir().join("ns/user"))?;

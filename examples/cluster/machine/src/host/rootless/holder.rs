@@ -41,7 +41,10 @@ pub(crate) struct Holder {
 impl Holder {
     /// Returns the holder of this data directory, if it is running.
     pub(super) fn find(data_dir: &Path) -> Result<Option<Self>, Failure> {
-        Ok(json_file::read::<Self>(&record(data_dir))?.filter(|holder| holder.process.is_running()))
+        match json_file::read::<Self>(&record(data_dir))? {
+            Some(holder) if holder.process.is_running()? => Ok(Some(holder)),
+            _ => Ok(None),
+        }
     }
 
     /// Returns the running holder, or starts one. The caller holds the data directory's lock.
@@ -109,7 +112,7 @@ impl StartingHolder {
             None => Self::spawn(Command::new(&program), role, dir)?,
         };
 
-        let process = Process::find(starting.child.id()).ok_or(HolderError::Exited)?;
+        let process = Process::find(starting.child.id())?.ok_or(HolderError::Exited)?;
         starting.cgroup = cgroup::delegate(&process, has_scope);
         starting.create_namespaces(&process).map_err(limitation::namespaces_denied)?;
         starting.step(Step::CheckHost)?;

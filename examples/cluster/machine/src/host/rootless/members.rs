@@ -7,6 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::failure::about;
 
 use super::process::Process;
 use super::processes;
@@ -20,9 +21,15 @@ pub(super) fn user_namespace(proc_dir: &Path) -> Option<u64> {
 /// Kills every process in the user namespace of `member`, if that is still running.
 pub(crate) async fn kill_all(member: &Process) -> Result<(), Failure> {
     // The open file keeps the namespace's inode number from being reused.
-    let Ok(namespace) = File::open(member.proc_dir().join("ns/user")) else { return Ok(()) };
+    let file = member.proc_dir().join("ns/user");
+    let opened = File::open(&file);
+    if !member.is_running()? {
+        return Ok(());
+    }
+
+    let namespace = opened.map_err(|error| about(file.display(), &error))?;
     let inode = namespace.metadata()?.ino();
-    if !member.is_running() || inode == fs::metadata("/proc/self/ns/user")?.ino() {
+    if inode == fs::metadata("/proc/self/ns/user")?.ino() {
         return Ok(());
     }
 
@@ -46,7 +53,8 @@ fn is_node_process(command_line: &[u8], data_dir: &Path) -> bool {
 }
 
 fn members(inode: u64) -> impl Iterator<Item = Process> {
-    let running = processes::processes().filter_map(|process| Process::at(&process));
+    // With `hidepid`, the processes of other users are listed but cannot be examined.
+    let running = processes::processes().filter_map(|process| Process::at(&process).ok()?);
     running.filter(move |process| user_namespace(&process.proc_dir()) == Some(inode))
 }
 

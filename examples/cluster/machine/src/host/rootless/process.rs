@@ -1,20 +1,26 @@
 //! Identifies processes, and finds the host's programs.
 
 use std::fs;
+use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::failure::about;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{Access, access};
-use rustix::io::retry_on_intr;
+use rustix::io::{Errno, retry_on_intr};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use serde::{Deserialize, Serialize};
 
 /// An exiting process may unmount overlays, which syncs their file system.
 const KILL_TIMEOUT: Timespec = Timespec { tv_sec: 120, tv_nsec: 0 };
 
+const BOOT_ID_FILE: &str = "/proc/sys/kernel/random/boot_id";
+
 /// A process, told apart from a later one with the same PID.
+///
+/// A process that cannot be examined gives an error. It must not count as exited, because its files are then deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Process {
@@ -25,27 +31,43 @@ pub(crate) struct Process {
 
 impl Process {
     /// Returns the process with this PID, unless it has exited.
-    pub(crate) fn find(pid: u32) -> Option<Self> {
-        let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
-        Some(Self { pid, start_ticks: start_ticks(&String::from_utf8_lossy(&stat))?, boot_id: boot_id()? })
+    pub(crate) fn find(pid: u32) -> io::Result<Option<Self>> {
+        let file = format!("/proc/{pid}/stat");
+        let stat = match fs::read(&file) {
+            Ok(stat) => String::from_utf8_lossy_owned(stat),
+            // ESRCH means that the process was reaped between the open and the read.
+            Err(error) if matches!(Errno::from_io_error(&error), Some(Errno::NOENT | Errno::SRCH)) => {
+                return Ok(None);
+            }
+            Err(error) => return Err(about(file, &error)),
+        };
+
+        let Some(start_ticks) = start_ticks(&stat) else { return Ok(None) };
+        Ok(Some(Self { pid, start_ticks, boot_id: boot_id()? }))
     }
 
     /// Returns the process with this directory in `/proc`, unless it has exited.
-    pub(crate) fn at(proc_dir: &Path) -> Option<Self> {
-        Self::find(proc_dir.file_name()?.to_str()?.parse().ok()?)
+    pub(crate) fn at(proc_dir: &Path) -> io::Result<Option<Self>> {
+        let pid = proc_dir.file_name().and_then(|name| name.to_str()?.parse().ok());
+        let Some(pid) = pid else { return Ok(None) };
+        Self::find(pid)
     }
 
-    pub(crate) fn is_running(&self) -> bool {
-        Self::find(self.pid).as_ref() == Some(self)
+    pub(crate) fn is_running(&self) -> io::Result<bool> {
+        // After a reboot, the PID may belong to a process that this user cannot examine.
+        if !self.is_from_this_boot()? {
+            return Ok(false);
+        }
+        Ok(Self::find(self.pid)?.as_ref() == Some(self))
     }
 
-    pub(crate) fn is_from_this_boot(&self) -> bool {
-        boot_id().as_ref() == Some(&self.boot_id)
+    pub(crate) fn is_from_this_boot(&self) -> io::Result<bool> {
+        Ok(boot_id()? == self.boot_id)
     }
 
     /// Kills the process, and waits until all its threads have exited.
     pub(crate) async fn kill(&self) -> Result<(), Failure> {
-        let Some(pidfd) = self.open() else { return Ok(()) };
+        let Some(pidfd) = self.open()? else { return Ok(()) };
         let _gone = pidfd_send_signal(&pidfd, Signal::KILL);
 
         // A pidfd becomes readable when its process has exited.
@@ -60,12 +82,18 @@ impl Process {
     }
 
     /// Returns a pidfd, unless the process has exited. Unlike the PID, it never refers to a later process.
-    pub(crate) fn open(&self) -> Option<OwnedFd> {
-        let pid = Pid::from_raw(self.pid.try_into().ok()?)?;
-        let pidfd = pidfd_open(pid, PidfdFlags::empty()).ok()?;
+    pub(crate) fn open(&self) -> io::Result<Option<OwnedFd>> {
+        let Some(pid) = self.pid.try_into().ok().and_then(Pid::from_raw) else { return Ok(None) };
+        let opened = pidfd_open(pid, PidfdFlags::empty());
 
         // Checking after the open proves that the PID had not been reused by then.
-        if self.is_running() { Some(pidfd) } else { None }
+        if !self.is_running()? {
+            return Ok(None);
+        }
+        match opened {
+            Ok(pidfd) => Ok(Some(pidfd)),
+            Err(error) => Err(about(format!("process {}", self.pid), &error.into())),
+        }
     }
 
     pub(crate) fn proc_dir(&self) -> PathBuf {
@@ -73,8 +101,9 @@ impl Process {
     }
 }
 
-fn boot_id() -> Option<String> {
-    Some(fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?.trim().to_owned())
+fn boot_id() -> io::Result<String> {
+    let text = fs::read_to_string(BOOT_ID_FILE).map_err(|error| about(BOOT_ID_FILE, &error))?;
+    Ok(text.trim().to_owned())
 }
 
 /// Returns the start time in `/proc/PID/stat`, or `None` for a zombie.
@@ -110,10 +139,10 @@ mod tests {
 
     #[test]
     fn reused_pid_is_not_the_same_process() {
-        let own = Process::find(std::process::id()).unwrap();
-        assert!(own.open().is_some());
-        assert!(Process { start_ticks: own.start_ticks + 1, ..own.clone() }.open().is_none());
-        assert!(!Process { boot_id: "earlier".into(), ..own }.is_running());
+        let own = Process::find(std::process::id()).unwrap().unwrap();
+        assert!(own.open().unwrap().is_some());
+        assert!(Process { start_ticks: own.start_ticks + 1, ..own.clone() }.open().unwrap().is_none());
+        assert!(!Process { boot_id: "earlier".into(), ..own }.is_running().unwrap());
     }
 
     #[test]

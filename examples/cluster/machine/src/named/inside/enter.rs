@@ -30,7 +30,7 @@ pub(in crate::named) fn run(
     mut command: impl Iterator<Item = OsString>,
 ) -> Result<ExitCode, Failure> {
     let init: Process = serde_json::from_slice(init.as_encoded_bytes())?;
-    let pidfd = init.open().ok_or(EnterError::NodeStopped)?;
+    let pidfd = init.open()?.ok_or(EnterError::NodeStopped)?;
 
     let mut namespaces = Namespace::MOUNT
         | Namespace::NETWORK

@@ -203,7 +203,7 @@ impl SupervisedNode {
     async fn stop(&self) -> Result<(), Failure> {
         // A starting node may not have a process yet.
         while !self.is_stopped() {
-            if let Some(init) = self.node.init() {
+            if let Some(init) = self.node.init()? {
                 init.kill().await?;
             }
             tokio::time::sleep(STOP_POLL_INTERVAL).await;
@@ -248,7 +248,7 @@ impl SupervisedNode {
 
     /// Records the process before it can do anything, and passes on its reports until it stops.
     fn follow(&self, init: &mut Child, launch: &NodeLaunch) -> Result<String, Failure> {
-        let process = Process::find(init.id()).ok_or(NodeError::Exited)?;
+        let process = Process::find(init.id())?.ok_or(NodeError::Exited)?;
         layout::write_process(&self.node.cluster_dir, &self.node.name, &process)?;
         serde_json::to_writer(init.stdin.take().ok_or(NodeError::NoStdin)?, launch)?;
 

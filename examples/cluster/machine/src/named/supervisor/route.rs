@@ -59,7 +59,8 @@ impl Target {
             }
             Self::Node(address) => from_gateway(vec![*address]),
             Self::Service(address) => {
-                let init = nodes.running().find_map(|node| node.init()).ok_or(ErrorKind::HostUnreachable)?;
+                let init =
+                    nodes.running().find_map(|node| node.init().ok()?).ok_or(ErrorKind::HostUnreachable)?;
                 Route { namespace: Some(init.proc_dir().join("ns/net")), addresses: vec![*address] }
             }
             Self::Host(name) => from_host(tokio::net::lookup_host(name).await?.collect()),
