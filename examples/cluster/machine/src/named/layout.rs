@@ -168,3 +168,51 @@ pub(super) fn below(root: impl AsRef<Path>, path: impl AsRef<Path>) -> PathBuf {
 fn identity(dir: &Path) -> io::Result<DirectoryId> {
     fs::metadata(dir).map(|dir| DirectoryId { device: dir.dev(), inode: dir.ino() })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::named::NamedCluster;
+
+    fn stopped_cluster(dir: &Path) -> NamedCluster {
+        let record = ClusterRecord {
+            name: "dev".to_owned(),
+            spec: ClusterSpec::default(),
+            api_port: None,
+            kubeconfigs: Vec::new(),
+            has_config_files: true,
+            layer_cache: None,
+            home: None,
+        };
+        record.write(dir).unwrap();
+        fs::create_dir(dir.join(RUN)).unwrap();
+        NamedCluster::read(dir).unwrap()
+    }
+
+    #[tokio::test]
+    async fn unreadable_process_record_fails_the_stop() {
+        let dir = tempfile::tempdir().unwrap();
+        let cluster = stopped_cluster(dir.path());
+        let node = cluster.nodes().remove(0);
+
+        for name in [SUPERVISOR, node.name()] {
+            // Reading a directory fails even for root.
+            let file = process_file(dir.path(), name);
+            fs::create_dir(&file).unwrap();
+
+            let error = cluster.stop().await.unwrap_err();
+            assert!(error.to_string().contains(&format!("{name}.json")), "{error}");
+            fs::remove_dir(&file).unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn missing_or_damaged_process_record_counts_as_stopped() {
+        let dir = tempfile::tempdir().unwrap();
+        let cluster = stopped_cluster(dir.path());
+        fs::write(process_file(dir.path(), SUPERVISOR), "").unwrap();
+
+        cluster.stop().await.unwrap();
+        assert!(!cluster.nodes()[0].is_running());
+    }
+}
