@@ -34,6 +34,9 @@ const MAX_GATEWAY_SOCKETS: usize = 512;
 /// How long the first route build waits for NetworkPolicies, namespaces and Nodes. Without them, it refuses only the
 /// backends that depend on them.
 const POLICY_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the first route build waits for ListenerSets. They affect only statuses, so a client that may not list
+/// them must still serve the routes.
+const LISTENER_SET_TIMEOUT: Duration = Duration::from_secs(2);
 
 // The seeds for the jitter of the watches' backoff. Their values are arbitrary.
 const INGRESS_SEED: u64 = 11;
@@ -271,7 +274,7 @@ impl GatewayInformers {
         );
     }
 
-    /// Waits until each kind that affects routing has been listed, or its CRD is known to be missing.
+    /// Waits until each kind has been listed, or its CRD is known to be missing.
     async fn wait_for_sync(&self) {
         tokio::join!(
             self.classes.settled(),
@@ -283,6 +286,12 @@ impl GatewayInformers {
             self.udp_routes.settled(),
             self.tls_policies.settled(),
         );
+
+        // A plan without the ListenerSets removes the refusals from the statuses of the routes that name them.
+        let synced = tokio::time::timeout(LISTENER_SET_TIMEOUT, self.listener_sets.settled()).await;
+        if synced.is_err() {
+            tracing::debug!("building routes before ListenerSets have synced");
+        }
     }
 
     /// Returns the routes of all kinds.
