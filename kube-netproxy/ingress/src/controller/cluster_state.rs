@@ -333,3 +333,41 @@ async fn notify_when_synced<K: Cached + Resource>(informer: &Informer<K>, change
     informer.synced().await;
     changed.notify_one();
 }
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures::FutureExt;
+
+    use super::*;
+
+    fn synced_except_listener_sets() -> GatewayInformers {
+        let informers = GatewayInformers::default();
+        informers.classes.replace(Vec::new(), 1);
+        informers.gateways.replace(Vec::new(), 1);
+        informers.http_routes.replace(Vec::new(), 1);
+        informers.grpc_routes.replace(Vec::new(), 1);
+        informers.tls_routes.replace(Vec::new(), 1);
+        informers.tcp_routes.replace(Vec::new(), 1);
+        informers.udp_routes.replace(Vec::new(), 1);
+        informers.tls_policies.replace(Vec::new(), 1);
+        informers
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn gateway_sync_waits_for_listener_sets() {
+        let informers = synced_except_listener_sets();
+        let mut sync = pin!(informers.wait_for_sync());
+        assert_eq!(sync.as_mut().now_or_never(), None);
+
+        informers.listener_sets.replace(Vec::new(), 1);
+        assert_eq!(sync.now_or_never(), Some(()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn gateway_sync_ends_if_listener_sets_cannot_be_listed() {
+        let informers = synced_except_listener_sets();
+        tokio::time::timeout(Duration::from_secs(60), informers.wait_for_sync()).await.unwrap();
+    }
+}
