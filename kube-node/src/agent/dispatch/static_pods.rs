@@ -53,14 +53,15 @@ impl PodDispatcher {
         self.mirrors.set_retained(self.pods.retained());
     }
 
-    /// Starts the static pods whose name no worker uses.
+    /// Starts the static pods whose name and UID no worker uses. The worker of an orphan has only the UID, since
+    /// it does not know that its pod is static.
     pub(super) fn start_static_pods(&mut self) {
         let names_in_use: BTreeSet<&NamespacedName> =
             self.pods.workers().filter_map(|(_, worker)| worker.static_name()).collect();
         let startable: Vec<Arc<Pod>> = self
             .static_pods
             .iter()
-            .filter(|(name, _)| !names_in_use.contains(*name))
+            .filter(|(name, pod)| !names_in_use.contains(*name) && !self.pods.has_worker(uid_of(pod)))
             .map(|(_, pod)| Arc::clone(pod))
             .collect();
 
@@ -76,6 +77,11 @@ impl PodDispatcher {
     pub(super) fn handle_mirror_update(&self, mirror: &Pod) {
         let Some(pod) = self.static_pods.get(&NamespacedName::of(mirror)) else { return };
         let Some(worker) = self.pods.worker(uid_of(pod)) else { return };
+
+        // If the manifest has returned, the worker still removes the earlier pod, which has to stay deleted.
+        if self.table.get_stored(uid_of(pod)).is_none() {
+            return;
+        }
         worker.send_state(ApiPodState::Pod(CompressiblePod::new(self.with_mirrored_status(pod))));
     }
 
