@@ -226,6 +226,44 @@ async fn manifest_changed_while_kubelet_down_stops_old_pod_first() {
     assert_eq!(cluster.images().await, ["etcd:2"]);
 }
 
+/// Sleeps on the paused clock. That clock stands still while any task is busy, so a thread enforces a deadline.
+async fn sleep_unless_livelocked(duration: Duration) {
+    let (_finished, finishing) = std::sync::mpsc::channel::<()>();
+    let (expire, expired) = tokio::sync::oneshot::channel();
+    std::thread::spawn(move || expire.send(finishing.recv_timeout(Duration::from_secs(60))));
+
+    tokio::select! {
+        () = tokio::time::sleep(duration) => {}
+        _ = expired => panic!("the kubelet never becomes idle"),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn static_pod_whose_manifest_returns_waits_for_its_orphan_cleanup() {
+    let (cluster, dir) = cluster();
+    cluster.runtime.script("etcd:1", Script { stop_takes: Duration::from_secs(5), ..Script::default() });
+    write_manifest(&dir, "etcd:1");
+    let (stop, task) = cluster.start_with(config(&dir), Vec::new());
+    cluster.ready_mirror("etcd:1").await;
+    stop.cancel();
+    task.await.expect("the agent ends");
+
+    // The next kubelet finds an orphan, and gives it a second to stop.
+    std::fs::remove_file(dir.path().join("etcd.yaml")).expect("removed");
+    cluster.start_with(Config { file_check: Duration::from_millis(100), ..config(&dir) }, Vec::new());
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    let orphan = cluster.containers().await.remove(0);
+    assert_eq!(orphan.state, ContainerState::Running);
+
+    write_manifest(&dir, "etcd:1");
+    sleep_unless_livelocked(Duration::from_secs(30)).await;
+
+    let containers = cluster.containers().await;
+    let [container] = containers.as_slice() else { panic!("{containers:?}") };
+    assert_ne!(container.id, orphan.id);
+    assert_eq!((container.state, container.attempt), (ContainerState::Running, 0));
+}
+
 #[tokio::test(start_paused = true)]
 async fn mirror_pod_stays_ready_across_kubelet_restart() {
     let (cluster, dir) = cluster();
