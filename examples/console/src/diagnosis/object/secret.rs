@@ -49,7 +49,7 @@ impl From<Secret> for RedactedSecret {
         }
 
         if let Some(chain) = data.get("tls.crt")
-            && let Ok(leaf) = CertificateDer::from_pem_slice(&chain.0)
+            && let Some(leaf) = parse_pem::<CertificateDer<'static>>(&chain.0)
         {
             redacted.certificate = Certificate::parse(&leaf);
             redacted.has_wrong_key = data.get("tls.key").is_none_or(|key| is_wrong_key(leaf, &key.0));
@@ -74,8 +74,14 @@ fn is_line_with_newline(value: &[u8]) -> bool {
     value.strip_suffix(b"\n").is_some_and(|line| !line.contains(&b'\n'))
 }
 
+/// Parses the first block of type `T`. Like the ingress, it accepts byte order marks, and comments that are not UTF-8.
+fn parse_pem<T: PemObject>(data: &[u8]) -> Option<T> {
+    let text = kube_shared_base::text::decode(String::from_utf8_lossy(data).into_owned()).ok()?;
+    T::from_pem_slice(text.as_bytes()).ok()
+}
+
 fn is_wrong_key(leaf: CertificateDer<'static>, pem: &[u8]) -> bool {
-    let Ok(key) = PrivateKeyDer::from_pem_slice(pem) else { return true };
+    let Some(key) = parse_pem::<PrivateKeyDer<'static>>(pem) else { return true };
 
     // Other errors do not count, since a key of an algorithm that rustls lacks may still be right.
     let pair = CertifiedKey::from_der(vec![leaf], key, &kube_shared_transport::crypto_provider());
