@@ -46,6 +46,17 @@ fn certificate_needs_its_key_and_one_encoding() {
 }
 
 #[test]
+fn certificate_and_key_may_have_a_byte_order_mark() {
+    for key in ["tls.crt", "tls.key"] {
+        let marked = tls_secret(&["*.shop.example"], 2027, |data| {
+            let pem = STANDARD.decode(text(&data[key])).unwrap();
+            data[key] = STANDARD.encode(["\u{feff}".as_bytes(), pem.as_slice()].concat()).into();
+        });
+        check("Ingress/web", &marked, HOLDS);
+    }
+}
+
+#[test]
 fn tls_hosts_are_compared_with_rules() {
     let ingress = "Ingress/web: {spec: {tls: [{secretName: tls, hosts: [shop.exmaple]}]}}";
     let patch = format!("{ingress}, {}", tls_secret(&["shop.exmaple"], 2027, |_| {}));
