@@ -24,6 +24,8 @@ const LEASE_TTL: Duration = Duration::from_millis(700);
 const UNKNOWN_LEASE: i64 = 0;
 /// The number of revisions kept by a compaction that does not go up to the latest one.
 const RETAINED_REVISIONS: i64 = 5;
+/// The number of recent revisions at which a transaction reads. Some of them are usually compacted.
+const OLD_READ_REVISIONS: i64 = 12;
 
 /// Identifies a request within a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -374,7 +376,7 @@ impl SimClient {
             // Send a transaction with a put and a read at an old revision. If that revision is compacted, no
             // member may apply the put.
             7..9 if is_wide => {
-                let old = (self.newest - rng.i64(..12)).max(1);
+                let old = (self.newest - rng.i64(0..OLD_READ_REVISIONS)).max(1);
                 let put = PutRequest::new(key.clone(), value.clone());
                 let read = RangeRequest::key(key.clone()).at_revision(old);
                 (ClientOp::Put(value), ClientRequest::txn(TxnRequest::of([put.into(), read.into()])))
@@ -399,6 +401,10 @@ impl SimClient {
                 let lease = rng.i64(1..i64::MAX);
                 self.lease = Some(lease);
                 (ClientOp::Other, ClientRequest::Propose(RaftCommand::Grant(lease, LEASE_TTL)))
+            }
+            18 if is_wide && rng.bool() => {
+                let lease = self.lease.unwrap_or(UNKNOWN_LEASE);
+                (ClientOp::Other, ClientRequest::Propose(RaftCommand::KeepAlive(lease)))
             }
             18 => (ClientOp::Other, self.lease_request(index, value)),
             _ => {

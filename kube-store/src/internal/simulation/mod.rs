@@ -77,7 +77,8 @@ pub struct Settings {
 /// test that relies on a seed must fix the set too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OperationMix {
-    /// Excludes transactions that read old revisions, compaction of the latest revision, and full disks.
+    /// Excludes transactions that read old revisions, keep-alives of granted leases, compaction of the latest
+    /// revision, and full disks.
     Narrow,
     /// Includes all operations and faults.
     Wide,
