@@ -433,3 +433,55 @@ impl SimClient {
         (newest_seen - RETAINED_REVISIONS).max(1)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Op;
+
+    /// Returns the commands that a client at revision 100 proposes.
+    fn proposals() -> Vec<RaftCommand> {
+        let mut client = SimClient { newest: 100, ..SimClient::default() };
+        let mut rng = Rng::with_seed(1);
+        let key = Bytes::from("key");
+
+        let mut commands = Vec::new();
+        for _ in 0..5000 {
+            let (_, request) = client.random_operation(0, &key, Bytes::new(), OperationMix::Wide, &mut rng);
+            if let ClientRequest::Propose(command) = request {
+                commands.push(command);
+            }
+        }
+        commands
+    }
+
+    #[test]
+    fn simulated_client_reads_recent_revisions() {
+        let mut revisions = Vec::new();
+        for command in proposals() {
+            if let RaftCommand::Txn(txn) = command
+                && let Some(Op::Range(read)) = txn.success.last()
+            {
+                revisions.push(read.revision.unwrap());
+            }
+        }
+
+        revisions.sort_unstable();
+        revisions.dedup();
+        assert_eq!(revisions, Vec::from_iter(89..=100_i64));
+    }
+
+    #[test]
+    fn simulated_client_renews_its_lease() {
+        let mut granted = None;
+        let mut renewals = 0;
+        for command in proposals() {
+            match command {
+                RaftCommand::Grant(lease, _) => granted = Some(lease),
+                RaftCommand::KeepAlive(lease) if granted == Some(lease) => renewals += 1,
+                _ => {}
+            }
+        }
+        assert!(renewals > 0);
+    }
+}
