@@ -252,7 +252,12 @@ impl RaftCore {
 
         let next = match proposal_state {
             ProposalState::Queued if self.is_leader() => {
-                match self.accept_proposal(&command, ProposalOrigin::Local(number), state, now) {
+                // A command that cannot be decoded must stay out of the log, since no member could apply it.
+                let decoded = match RaftCommand::decode(command.clone()) {
+                    Ok((_, decoded)) => decoded,
+                    Err(error) => return self.fail_proposal(number, error),
+                };
+                match self.accept_proposal(&decoded, &command, ProposalOrigin::Local(number), state, now) {
                     Ok(()) => ProposalState::Appended { term },
                     Err(reason) => return self.reject(ProposalOrigin::Local(number), reason),
                 }
@@ -275,14 +280,13 @@ impl RaftCore {
     /// Accepts a command for the leader's log.
     fn accept_proposal(
         &mut self,
+        command: &RaftCommand,
         encoded: &Bytes,
         origin: ProposalOrigin,
         state: &mut MvccState,
         now: Instant,
     ) -> Result<(), ProposalRejectReason> {
-        let (_, command) =
-            RaftCommand::decode(encoded.clone()).map_err(|_| ProposalRejectReason::ConfChangePending)?;
-        if let RaftCommand::Members(changes) = &command
+        if let RaftCommand::Members(changes) = command
             && let Some(change) = conf_change(changes)
         {
             self.check_membership_change(changes)?;
@@ -300,7 +304,7 @@ impl RaftCore {
         self.stage(encoded, origin);
         if let RaftCommand::KeepAlive(id) = command {
             // Extend the lease immediately, so that this leader never logs an expiry after a keep-alive.
-            state.extend_lease(id, now);
+            state.extend_lease(*id, now);
         }
         Ok(())
     }
@@ -349,13 +353,13 @@ impl RaftCore {
         state: &mut MvccState,
         now: Instant,
     ) {
-        let id_matches = RaftCommand::decode(command.clone()).is_ok_and(|(inner, _)| inner == request);
-        if request.member != from || !id_matches || self.is_duplicate(term, request) {
+        let Ok((inner_request, decoded)) = RaftCommand::decode(command.clone()) else { return };
+        if request.member != from || inner_request != request || self.is_duplicate(term, request) {
             return;
         }
         let reason = if self.is_leader() && self.node.raft.term == term {
             self.window.add(term, request);
-            match self.accept_proposal(&command, ProposalOrigin::Peer(term, request), state, now) {
+            match self.accept_proposal(&decoded, &command, ProposalOrigin::Peer(term, request), state, now) {
                 Ok(()) => return,
                 Err(reason) => reason,
             }
@@ -430,6 +434,10 @@ impl RaftCore {
             }
             ProposalRejectReason::LearnerBehind => Precondition::LearnerBehind.into(),
         };
+        self.fail_proposal(number, error);
+    }
+
+    fn fail_proposal(&mut self, number: u64, error: Error) {
         self.proposals.remove(number);
         self.results.push((number, Err(error)));
     }
