@@ -1,10 +1,17 @@
 //! Runs the Raft simulation, and tests that it detects injected bugs.
 
-use test_support::sweep_size;
+use std::assert_matches;
 
+use test_support::sweep_size;
+use tokio::time::Instant;
+
+use super::disk::SimDisk;
 use super::event_loop::has_majorities;
 use super::scenario::{InjectedBug, Scenario};
 use super::{InstallStep, Mutation, OperationMix, Report, Settings, run};
+use crate::raft::core::RaftCore;
+use crate::raft::{RaftCommand, RaftConfig};
+use crate::{Error, TxnRequest};
 
 /// The number of seeds within which every injected bug must be detected.
 const MAX_SEEDS: u64 = 1000;
@@ -144,4 +151,21 @@ fn joint_consensus_requires_majority_of_outgoing_voters() {
 fn raft_simulation_does_not_assume_snapshot_install_persists_term() {
     let violation = run(3_009_063, &Settings::default()).err();
     assert!(violation.is_none(), "{violation:?}");
+}
+
+#[test]
+fn undecodable_proposal_fails_with_the_decoders_error() {
+    let now = Instant::now();
+    let (mut core, mut state) =
+        RaftCore::load(&SimDisk::default(), RaftConfig::member(1, 1), 1, now).unwrap();
+
+    // The decoder has a nesting limit, and the encoder has none.
+    let mut txn = TxnRequest::default();
+    for _ in 0..40 {
+        txn = TxnRequest::of([txn.into()]);
+    }
+    core.propose(1, &RaftCommand::Txn(txn), &mut state, now);
+
+    let actions = core.poll(&mut state, now).unwrap().unwrap();
+    assert_matches!(actions.results.as_slice(), [(1, Err(Error::Corrupt { .. }))]);
 }
