@@ -18,6 +18,7 @@ use tokio::process::Command;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::instrumented_store::{self, InstrumentedStore};
 use crate::real_etcd::scratch;
 
 /// Sends an HTTP GET, and returns the status line and the body.
@@ -124,6 +125,17 @@ async fn health_probe_can_exclude_nospace_alarm() {
     for path in ["/health?exclude=NOSPACE&serializable=true", "/livez", "/readyz"] {
         assert_eq!(get(&address, path).await.0, "HTTP/1.0 200 OK", "{path}");
     }
+}
+
+/// Rust's escapes for an apostrophe and for other scripts are not JSON's.
+#[tokio::test]
+async fn health_reason_with_quotes_is_valid_json() {
+    let read_failure = Some(r#"can't read "é""#.to_owned());
+    let store = InstrumentedStore { read_failure, ..InstrumentedStore::default() };
+    let address = instrumented_store::serve(Arc::new(store)).await;
+
+    let expected = r#"{"health":"false","reason":"RANGE ERROR:store is unavailable: can't read \"é\""}"#;
+    assert_eq!(get(&address, "/health").await.1, expected);
 }
 
 /// A test CA and a certificate that it issued for 127.0.0.1.

@@ -25,19 +25,28 @@ pub(crate) struct InstrumentedStore {
     pub(crate) inner: MemoryStore,
     /// The number of responses pulled from watches that have a start revision.
     pub(crate) pulled_responses: Arc<AtomicU64>,
+    /// The reason with which every range read fails, if any.
+    pub(crate) read_failure: Option<String>,
 }
 
 impl Default for InstrumentedStore {
     /// Disables auto-compaction, so that history is kept however slow the machine is.
     fn default() -> Self {
         let config = Config { auto_compaction: AutoCompaction::Off, ..Config::default() };
-        Self { inner: MemoryStore::with_config(config).unwrap(), pulled_responses: Arc::default() }
+        Self {
+            inner: MemoryStore::with_config(config).unwrap(),
+            pulled_responses: Arc::default(),
+            read_failure: None,
+        }
     }
 }
 
 #[async_trait]
 impl Store for InstrumentedStore {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
+        if let Some(reason) = &self.read_failure {
+            return Err(kube_store::Error::Unavailable { reason: reason.clone() });
+        }
         if format!("{request:?}").contains(STUCK_KEY) {
             std::future::pending::<()>().await;
         }
