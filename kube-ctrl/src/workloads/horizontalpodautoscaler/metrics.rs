@@ -333,3 +333,37 @@ impl MetricValue {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use kube::client::Body;
+    use serde_json::json;
+
+    use super::*;
+    use crate::runner::Informers;
+
+    #[tokio::test]
+    async fn external_metric_selector_is_sent_unchanged_as_label_selector() {
+        let service = tower::service_fn(|request: http::Request<Body>| async move {
+            let expected = format!("labelSelector={}", url::escape("metricLabelSelector=a"));
+            assert_eq!(request.uri().query(), Some(expected.as_str()));
+
+            let body = json!({"items": [{"value": "2"}]}).to_string();
+            Ok::<_, !>(http::Response::new(Body::from(body.into_bytes())))
+        });
+        let target = ScaleTarget {
+            resource: ApiResource::from_gvk(&GroupVersionKind::gvk("apps", "v1", "Deployment")),
+            uid: "u".to_owned(),
+            spec_replicas: 1,
+            status_replicas: 1,
+            selector: "app=web".to_owned(),
+        };
+        let scales = ScaleClient::new(&Informers::unresponsive());
+        let client = Client::new(service, "default");
+        let metrics = MetricsClient { client, scales: &scales, namespace: "default", target: &target };
+
+        let metric = json!({"name": "hits", "selector": {"matchLabels": {"metricLabelSelector": "a"}}});
+        let metric: MetricIdentifier = serde_json::from_value(metric).unwrap();
+        assert_eq!(metrics.external_metric(&metric).await.unwrap(), MetricReading::Total(2000));
+    }
+}
