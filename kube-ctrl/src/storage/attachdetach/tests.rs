@@ -181,6 +181,13 @@ fn force_detach_reason_is_timeout_or_out_of_service() {
 }
 
 #[test]
+fn attachment_whose_pv_is_gone_adds_no_empty_name_to_node_status() {
+    let mut input = view(node(true, json!({})), BTreeMap::new(), Some((json!({"attached": true}), None)));
+    input.actual[0].volume = None;
+    assert_eq!(summarize(&plan(&input, at(0))), [""; 0]);
+}
+
+#[test]
 fn attachment_without_unique_volume_name_is_not_detached() {
     let other = json!({"devicePath": "/dev/x", "name": "kubernetes.io/csi/old.example.com^1"});
     let old = from_json(json!({"metadata": {"name": "pv"}, "spec": {"hostPath": {"path": "/x"}}}));
