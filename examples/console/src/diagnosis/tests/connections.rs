@@ -154,6 +154,13 @@ fn service_without_ports_is_unverified() {
 }
 
 #[test]
+fn service_without_ports_does_not_target_an_unnamed_container_port() {
+    let pod = "Pod/web: {spec: {containers: [{name: app, image: web, ports: [{containerPort: 8080}]}]}}";
+    let patch = format!("Service/web: {{spec: {{ports: null}}}}, {pod}");
+    check_probe("Service/web", &patch, &format!("{UNVERIFIED} without a port"));
+}
+
+#[test]
 fn shared_sidecar_does_not_hide_foreign_pod() {
     for ports in [json!([{"containerPort": 8080}]), json!([])] {
         let pod = |image: &str| {
