@@ -4,11 +4,12 @@ use kube_api_http::request::WriteOptions;
 use kube_api_kinds::kinds::{Kind, KindRules, Subresource, schema_of_subresource};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::{self, FieldError};
-use kube_api_schema::schema::{CheckError, FieldValidation, SchemaRef};
+use kube_api_schema::schema::{CheckError, FieldValidation, SchemaRef, unknown_field_warning};
 use kube_api_schema::{Level, budget};
 use serde_json::Value;
 
 use super::SubmittedObject;
+use super::patch::AppliedPatch;
 use crate::policy::admission::Recorder;
 
 /// The expected type of a request body: a resource's kind, or a subresource's own kind such as `Scale`.
@@ -65,7 +66,7 @@ impl<'k> ExpectedBodyKind<'k> {
 
         let warnings = self
             .check(&mut object, &duplicates, options.validation)
-            .map_err(|error| self.malformed_error(patch.as_deref(), &error))?;
+            .map_err(|error| self.malformed_error(patch.as_ref(), &error))?;
         recorder.set_decoding_warnings(&warnings);
         Ok((object, warnings))
     }
@@ -121,7 +122,7 @@ impl<'k> ExpectedBodyKind<'k> {
         let mut warnings = self.schema.check(object, duplicates, FieldValidation::Warn)?;
         if let Some(rules) = self.rules {
             for path in rules.prune(object) {
-                warnings.push(format!("unknown field \"{path}\""));
+                warnings.push(unknown_field_warning(&path));
             }
         }
         Ok(warnings)
@@ -129,17 +130,14 @@ impl<'k> ExpectedBodyKind<'k> {
 
     /// Converts a schema error into an API error. As upstream does, reports a patch that yields a malformed
     /// object as an invalid patch.
-    pub(super) fn malformed_error(&self, patch: Option<&[u8]>, error: &CheckError) -> Error {
+    pub(super) fn malformed_error(&self, patch: Option<&AppliedPatch>, error: &CheckError) -> Error {
         if *error == CheckError::TooLarge {
             return Error::TooComplex;
         }
-        let Some(patch) = patch else {
-            return Error::bad_request(error.for_kind(self.kind, self.version));
-        };
-
-        // The error is about the patch and not about an object, so it has no kind or name.
-        let errors = vec![FieldError::invalid("patch", String::from_utf8_lossy(patch), error.to_string())];
-        Error::Invalid { kind: String::new(), group: String::new(), name: String::new(), errors }
+        match patch {
+            Some(patch) => patch.malformed_result_error(error),
+            None => Error::bad_request(error.for_kind(self.kind, self.version)),
+        }
     }
 
     /// Runs a validation with a cap on the number of errors.

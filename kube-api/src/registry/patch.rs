@@ -8,6 +8,7 @@ use kube_api_schema::decode::{self, MediaType};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::patch::{PatchError, json_patch, merge_patch, strategic_merge};
+use kube_api_schema::schema::CheckError;
 use serde_json::Value;
 
 use super::{ExpectedBodyKind, Registry, ResourceRequestContext, SubmittedObject, WriteResult};
@@ -40,6 +41,32 @@ impl PatchType {
             "application/apply-patch+yaml" => Ok(Self::Apply),
             _ => Err(Error::UnsupportedMediaType(UNKNOWN_PATCH_TYPE.to_owned())),
         }
+    }
+}
+
+/// A patch that has produced an object. The error for a malformed result quotes it.
+#[derive(Debug, Clone)]
+pub(crate) struct AppliedPatch {
+    patch_type: PatchType,
+    body: Bytes,
+}
+
+impl AppliedPatch {
+    /// Builds the error for a result that does not match its schema.
+    pub(super) fn malformed_result_error(&self, error: &CheckError) -> Error {
+        // Upstream has other words for a strategic merge patch. They do not name the field, so the decoder's follow.
+        let detail = if self.patch_type == PatchType::Strategic
+            && let CheckError::Mismatch(mismatch) = error
+            && let Some(summary) = mismatch.converter_message()
+        {
+            format!("{summary} ({error})")
+        } else {
+            error.to_string()
+        };
+
+        // The error is about the patch and not about an object, so it has no kind or name.
+        let errors = vec![FieldError::invalid("patch", String::from_utf8_lossy(&self.body), detail)];
+        Error::Invalid { kind: String::new(), group: String::new(), name: String::new(), errors }
     }
 }
 
@@ -103,7 +130,8 @@ pub(crate) fn apply(
         strategic_merge(current, &decoded.value, &body_type.schema)
             .map_err(|error| patch_error(body_type, name, &error))?
     };
-    Ok(SubmittedObject { duplicates: decoded.duplicates, patch: Some(patch.clone()), ..object.into() })
+    let applied = AppliedPatch { patch_type, body: patch.clone() };
+    Ok(SubmittedObject { duplicates: decoded.duplicates, patch: Some(applied), ..object.into() })
 }
 
 fn apply_json_patch(
@@ -122,7 +150,8 @@ fn apply_json_patch(
     let mut object = current.clone();
     let patched = budget::with_decode_budget(received_bytes, || json_patch(&mut object, &patch))?;
     patched.map_err(|error| patch_error(body_type, name, &error))?;
-    Ok(SubmittedObject { patch: Some(patch), ..object.into() })
+    let applied = AppliedPatch { patch_type: PatchType::Json, body: patch };
+    Ok(SubmittedObject { patch: Some(applied), ..object.into() })
 }
 
 /// Upstream converts the result of a strategic merge patch straight to the type that the URL names, so the patch's

@@ -1,6 +1,5 @@
 //! The first steps of every write: checks the body against the URL and the schema, and applies defaults.
 
-use bytes::Bytes;
 use kube_api_http::request::WriteOptions;
 use kube_api_kinds::apply::{FieldManagers, take_client_managed_fields};
 use kube_api_kinds::kinds::Kind;
@@ -13,6 +12,7 @@ use kube_api_schema::schema::CheckError;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::patch::AppliedPatch;
 use super::{ExpectedBodyKind, Registry, ResourceRequestContext};
 use crate::policy::admission::Recorder;
 
@@ -23,7 +23,7 @@ pub(crate) struct SubmittedObject {
     /// The paths of the keys that the body has more than once.
     pub(crate) duplicates: Vec<String>,
     /// The patch that produced the object, if any.
-    pub(crate) patch: Option<Bytes>,
+    pub(crate) patch: Option<AppliedPatch>,
     /// The client's `managedFields`, if they were split off from the object.
     pub(crate) client_managed_fields: Option<Box<RawValue>>,
     /// The resulting `managedFields` as JSON text, if already computed.
@@ -96,13 +96,13 @@ impl SubmittedObject {
         };
 
         // If the repair fails or exceeds its budget, the client gets the original error.
-        if matches!(error, CheckError::Type(_))
+        if matches!(error, CheckError::Mismatch(_) | CheckError::Type(_))
             && let Ok(Some(repaired)) =
                 budget::with_default_budget(|| drop_stored_mismatches(&body_type, object, current))
         {
             return Ok(repaired);
         }
-        Err(body_type.malformed_error(patch.as_deref(), &error))
+        Err(body_type.malformed_error(patch.as_ref(), &error))
     }
 }
 

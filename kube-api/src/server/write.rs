@@ -95,10 +95,7 @@ impl ApiServerState {
             return Box::pin(self.upsert(call, subject, &UpsertBody::Apply(body), &options)).await;
         }
 
-        match self.registry.patch(subject, part, patch_type, body, &options).await {
-            Err(error) if patch_type == PatchType::Strategic => Err(reword_type_error(error)),
-            result => result,
-        }
+        self.registry.patch(subject, part, patch_type, body, &options).await
     }
 
     /// Updates an object, or creates it after authorizing the `create` verb.
@@ -213,38 +210,4 @@ fn manager_from_user_agent(user_agent: &str) -> String {
     let mut manager: String = product.chars().filter(|ch| is_printable(*ch)).collect();
     manager.truncate(manager.floor_char_boundary(MAX_FIELD_MANAGER_BYTES));
     manager
-}
-
-/// Adds upstream's words to the type error of a strategic merge patch. They do not name the field, so ours stay.
-fn reword_type_error(mut error: Error) -> Error {
-    if let Error::Invalid { errors, .. } = &mut error
-        && let [only] = errors.as_mut_slice()
-        && let Some(summary) = type_error_summary(&only.detail)
-    {
-        only.detail = format!("{summary} ({})", only.detail);
-    }
-    error
-}
-
-/// Translates a type error in the format of Go's JSON decoder into the one of upstream's unstructured converter.
-/// Returns `None` for any other message, or if a scalar was expected.
-fn type_error_summary(detail: &str) -> Option<String> {
-    let found = match detail.strip_prefix("json: cannot unmarshal ")?.split(' ').next()? {
-        "array" => "slice",
-        "object" => "map",
-        "number" => "int64",
-        other => other,
-    };
-
-    let (_, expected_type) = detail.rsplit_once(" of type ")?;
-    if expected_type.starts_with("map[") {
-        Some(format!("cannot restore map from {found}"))
-    } else if expected_type.starts_with("[]") {
-        Some(format!("cannot restore slice from {found}"))
-    } else if expected_type.starts_with('v') {
-        // A struct's type starts with its package, such as `v1`.
-        Some(format!("cannot restore struct from: {found}"))
-    } else {
-        None
-    }
 }

@@ -2,9 +2,14 @@
 
 use serde_json::{Map, Value};
 
+use super::mismatch::TypeMismatch;
 use super::node::Definition;
 use super::scalar::QuantityForm;
 use super::walk::SchemaChecker;
+
+const STRICT_PREFIX: &str = "strict decoding error: ";
+const STRICT_SEPARATOR: &str = ", ";
+const UNKNOWN_FIELD: &str = "unknown field ";
 
 /// How unknown and duplicate fields are handled (the `fieldValidation` query parameter).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -36,11 +41,14 @@ impl FieldValidation {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CheckError {
-    /// A value has the wrong type. The message matches Go's JSON decoder.
+    /// A value has the wrong JSON type.
+    #[error("{0}")]
+    Mismatch(TypeMismatch),
+    /// A quantity, a time or base64 data does not parse. The message matches Go's JSON decoder.
     #[error("{0}")]
     Type(String),
     /// Unknown and duplicate fields under [`FieldValidation::Strict`].
-    #[error("strict decoding error: {}", .0.join(", "))]
+    #[error("{STRICT_PREFIX}{}", .0.join(STRICT_SEPARATOR))]
     Strict(Vec<String>),
     /// The object exceeds the memory budget once the zero-valued fields that Go always serializes are added.
     /// The caller responds with 413.
@@ -51,8 +59,32 @@ pub enum CheckError {
 impl CheckError {
     /// Returns the full message for the client: `Pod in version "v1" cannot be handled as a Pod: …`.
     pub fn for_kind(&self, kind: &str, version: &str) -> String {
-        format!("{kind} in version \"{version}\" cannot be handled as a {kind}: {self}")
+        format!("{}{self}", kind_prefix(kind, version))
     }
+
+    /// Returns the cause within a message from [`for_kind`](Self::for_kind), or `None` for any other message.
+    ///
+    /// As upstream's does, the Status of a decoding error has no details, so a client has only its message.
+    pub fn parse_cause<'m>(message: &'m str, kind: &str, version: &str) -> Option<&'m str> {
+        message.strip_prefix(&kind_prefix(kind, version))
+    }
+
+    /// Returns the paths in the text of a [`Strict`](Self::Strict) error about unknown fields, or `None` for any
+    /// other cause.
+    pub fn parse_unknown_fields(cause: &str) -> Option<Vec<&str>> {
+        let quoted = cause.strip_prefix(STRICT_PREFIX)?.strip_prefix(UNKNOWN_FIELD)?;
+        let separator = format!("\"{STRICT_SEPARATOR}{UNKNOWN_FIELD}\"");
+        Some(quoted.strip_circumfix('"', '"')?.split(&separator).collect())
+    }
+}
+
+fn kind_prefix(kind: &str, version: &str) -> String {
+    format!("{kind} in version \"{version}\" cannot be handled as a {kind}: ")
+}
+
+/// Returns the warning about the unknown field at `path`.
+pub fn unknown_field_warning(path: &str) -> String {
+    format!("{UNKNOWN_FIELD}\"{path}\"")
 }
 
 /// The path and value of a field that does not match its schema.
@@ -66,7 +98,7 @@ impl Definition {
     /// Unknown fields are reported in alphabetical order, not in the order of the body.
     ///
     /// # Errors
-    /// Returns [`CheckError::Type`] for the first value with a wrong type. Otherwise returns
+    /// Returns [`CheckError::Mismatch`] or [`CheckError::Type`] for the first malformed value. Otherwise returns
     /// [`CheckError::Strict`] if `validation` is `Strict` and there are unknown or duplicate fields.
     pub fn check(
         &self,
@@ -76,7 +108,7 @@ impl Definition {
     ) -> Result<Vec<String>, CheckError> {
         let mut checker = SchemaChecker::default();
         checker.check_definition(self, value, None)?;
-        let unknown = checker.unknown.iter().map(|path| format!("unknown field \"{path}\""));
+        let unknown = checker.unknown.iter().map(|path| unknown_field_warning(path));
         let duplicate = duplicates.iter().map(|path| format!("duplicate field \"{path}\""));
         let warnings: Vec<String> = unknown.chain(duplicate).collect();
         match validation {

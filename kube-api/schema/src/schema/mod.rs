@@ -20,6 +20,7 @@
 
 mod builtin;
 mod check;
+mod mismatch;
 mod node;
 mod parse;
 mod scalar;
@@ -31,6 +32,7 @@ mod zero;
 mod tests;
 
 pub use builtin::{builtin, builtin_definitions, description, object_meta};
-pub use check::{CheckError, FieldValidation, MismatchedValue};
+pub use check::{CheckError, FieldValidation, MismatchedValue, unknown_field_warning};
+pub use mismatch::TypeMismatch;
 pub use node::{Definition, GroupVersionKind, ListType, PatchStrategy, Property, Schema, SchemaRef, Type};
 pub use structural::structural;

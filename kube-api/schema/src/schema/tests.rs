@@ -79,6 +79,21 @@ fn type_mismatch_errors_match_go_messages() {
 }
 
 #[test]
+fn type_mismatch_has_converter_message_unless_scalar_is_expected() {
+    let cases = [
+        (json!({"spec": "x"}), Some("cannot restore struct from: string")),
+        (json!({"spec": {"containers": {}}}), Some("cannot restore slice from map")),
+        (json!({"metadata": {"labels": 1}}), Some("cannot restore map from int64")),
+        (json!({"metadata": {"name": []}}), None),
+    ];
+    for (mut value, expected) in cases {
+        let error = pod().check(&mut value, &[], FieldValidation::Warn).unwrap_err();
+        let CheckError::Mismatch(mismatch) = error else { panic!("{error:?}") };
+        assert_eq!(mismatch.converter_message().as_deref(), expected);
+    }
+}
+
+#[test]
 fn quantities_and_times_are_canonicalized() {
     let mut value = json!({
         "metadata": {"creationTimestamp": "2024-05-01T10:00:00.123+02:00"},
@@ -115,4 +130,15 @@ fn schema_check_keeps_zero_values_after_property_is_added() {
     let mut checked = value.clone();
     spec.check(&mut checked, &[], FieldValidation::Strict).unwrap();
     assert_eq!(checked, value);
+}
+
+#[test]
+fn strict_error_message_parses_back_to_unknown_fields() {
+    let paths = ["spec.a", "spec.b, c"];
+    let error = CheckError::Strict(paths.map(unknown_field_warning).into());
+    let message = error.for_kind("Pod", "v1");
+
+    let cause = CheckError::parse_cause(&message, "Pod", "v1").unwrap();
+    assert_eq!(CheckError::parse_unknown_fields(cause).unwrap(), paths);
+    assert_eq!(CheckError::parse_cause(&message, "Node", "v1"), None);
 }

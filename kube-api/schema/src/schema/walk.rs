@@ -5,6 +5,7 @@ use std::fmt::Write;
 use serde_json::Value;
 
 use super::check::{CheckError, MismatchedValue};
+use super::mismatch::{GoKind, TypeMismatch};
 use super::node::{Definition, Property, Schema, Type};
 use super::scalar::{QuantityForm, canonical_bytes, canonical_quantity, canonical_time, matches_scalar_type};
 use super::zero::zero_value;
@@ -57,7 +58,7 @@ impl<'s> SchemaChecker<'s> {
             return self.check_type(scalar, value, owner);
         }
         let Value::Object(map) = value else {
-            return Err(self.mismatch(value, owner, &definition.go_type()));
+            return Err(self.mismatch(value, owner, GoKind::Struct, &definition.go_type()));
         };
 
         // `retain` cannot stop early, so the fields after an error are kept without being checked.
@@ -152,10 +153,11 @@ impl<'s> SchemaChecker<'s> {
             Type::Time | Type::MicroTime => canonical_time(value, ty),
             Type::Bytes => match value {
                 Value::String(text) => canonical_bytes(text),
-                _ => Err(self.mismatch(value, owner, "[]uint8")),
+                _ => Err(self.mismatch(value, owner, GoKind::Slice, "[]uint8")),
             },
             _ if matches_scalar_type(ty, value) => Ok(()),
-            _ => Err(self.mismatch(value, owner, &go_type(ty))),
+            Type::Object => Err(self.mismatch(value, owner, GoKind::Map, &go_type(ty))),
+            _ => Err(self.mismatch(value, owner, GoKind::Scalar, &go_type(ty))),
         }
     }
 
@@ -166,7 +168,7 @@ impl<'s> SchemaChecker<'s> {
         owner: Option<&Definition>,
     ) -> SchemaCheckResult {
         let Value::Array(items) = value else {
-            return Err(self.mismatch(value, owner, &format!("[]{}", go_type(&item.ty))));
+            return Err(self.mismatch(value, owner, GoKind::Slice, &format!("[]{}", go_type(&item.ty))));
         };
         let length = self.path.len();
         let mut at = 0;
@@ -189,7 +191,12 @@ impl<'s> SchemaChecker<'s> {
         owner: Option<&Definition>,
     ) -> SchemaCheckResult {
         let Value::Object(map) = value else {
-            return Err(self.mismatch(value, owner, &format!("map[string]{}", go_type(&item.ty))));
+            return Err(self.mismatch(
+                value,
+                owner,
+                GoKind::Map,
+                &format!("map[string]{}", go_type(&item.ty)),
+            ));
         };
         let length = self.path.len();
         let mut result = Ok(());
@@ -230,7 +237,13 @@ impl<'s> SchemaChecker<'s> {
     }
 
     /// Builds the error of Go's JSON decoder for a value that does not fit the Go type `expected`.
-    fn mismatch(&self, value: &Value, owner: Option<&Definition>, expected: &str) -> CheckError {
+    fn mismatch(
+        &self,
+        value: &Value,
+        owner: Option<&Definition>,
+        kind: GoKind,
+        expected: &str,
+    ) -> CheckError {
         let found = match value {
             Value::Null => "null".to_owned(),
             Value::Bool(_) => "bool".to_owned(),
@@ -241,13 +254,14 @@ impl<'s> SchemaChecker<'s> {
             Value::Array(_) => "array".to_owned(),
             Value::Object(_) => "object".to_owned(),
         };
-        CheckError::Type(match owner.map(Definition::short_name) {
+        let message = match owner.map(Definition::short_name) {
             Some(owner) if !self.fields.is_empty() => format!(
                 "json: cannot unmarshal {found} into Go struct field {owner}.{} of type {expected}",
                 self.fields.join(".")
             ),
             _ => format!("json: cannot unmarshal {found} into Go value of type {expected}"),
-        })
+        };
+        CheckError::Mismatch(TypeMismatch::new(value, kind, message))
     }
 }
 
