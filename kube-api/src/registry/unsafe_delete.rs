@@ -74,6 +74,9 @@ impl Registry {
 
     /// Whether a KMS outage may explain a failed read. The probe alone does not tell, because a plugin can report
     /// itself healthy while its calls time out or are throttled.
+    ///
+    /// The gRPC code is read from `reason`, because the `Store` seam reports an unreadable value as text, and a plugin
+    /// often passes on its backend's code only within its own message.
     async fn is_kms_outage(&self, reason: &str) -> bool {
         let Some(store) = &self.encrypted else { return false };
         quotes_transient_error(reason) || store.encryption().probe_health().await == Some(false)

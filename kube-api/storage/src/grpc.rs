@@ -25,7 +25,7 @@ pub struct UnixGrpcClient {
 
 /// A failed gRPC call.
 #[derive(Debug, thiserror::Error)]
-#[error("rpc error: code = {code:?} desc = {message}")]
+#[error("{}desc = {message}", code_prefix(*.code))]
 pub struct GrpcError {
     code: Code,
     message: String,
@@ -95,5 +95,10 @@ impl GrpcError {
 /// Returns whether a message quotes, in the form that Go's gRPC library gives it, an error after which the same
 /// call may succeed.
 pub fn quotes_transient_error(message: &str) -> bool {
-    TRANSIENT_CODES.iter().any(|code| message.contains(&format!("rpc error: code = {code:?} ")))
+    TRANSIENT_CODES.iter().any(|code| message.contains(&code_prefix(*code)))
+}
+
+/// Returns the start of an error's text in Go's gRPC library, which [`GrpcError`] prints too.
+fn code_prefix(code: Code) -> String {
+    format!("rpc error: code = {code:?} ")
 }
