@@ -1,22 +1,21 @@
 //! Interprets the API server's response to a write.
 //!
 //! The server answers as upstream's does. Where upstream gives a field only within the text of a message, it is parsed
-//! from there.
+//! from there, by a function that lives next to the code that writes the message.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Status, StatusCause};
 use kube_api::bytes::Bytes;
 use kube_api::http::Response;
+use kube_api::internal::is_pod_security_violation;
 use kube_api::kinds::{Kind, Kinds};
 use kube_api::{Level, http};
+use kube_api_schema::schema::CheckError;
 use serde_json::Value;
 
 use super::misspelling::is_misspelt_group;
 use super::{Severity, object};
 
 const UNKNOWN_FIELD: &str = "unknown field";
-/// Strict validation reports `strict decoding error: unknown field "a", unknown field "b"`.
-const STRICT_PREFIX: &str = "strict decoding error: unknown field \"";
-const STRICT_SEPARATOR: &str = "\", unknown field \"";
 
 /// The API server's answer for one object.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -98,7 +97,7 @@ impl Verdict {
 
         // Pod Security names no field, so its messages point at the pod spec.
         for message in &mut verdict.messages {
-            if is_about_pod_security(message) {
+            if is_pod_security_violation(&message.text) {
                 message.field = object::pod_spec_path(sent).unwrap_or_default().to_owned();
             }
         }
@@ -152,11 +151,6 @@ fn is_meant_as_built_in(group: &str, name: &str, served: &Kinds, level: Level) -
     !is_served && built_in.iter().any(|kind| kind.kind == name && is_misspelt_group(group, &kind.group))
 }
 
-fn is_about_pod_security(message: &Message) -> bool {
-    message.text.starts_with("violates PodSecurity ")
-        || message.text.starts_with("would violate PodSecurity ")
-}
-
 /// Parses a `Warning` header of the form `299 - "text"`, where the text may start with a field.
 fn parse_warning(header: &http::HeaderValue) -> Option<Message> {
     let quoted = header.as_bytes().strip_prefix(b"299 - ")?;
@@ -181,9 +175,7 @@ fn status_errors(status: &Status, kind: &Kind, sent: &Value) -> Vec<Message> {
     }
 
     let text = status.message.as_deref().unwrap_or_default();
-    let decoding_prefix =
-        format!("{0} in version {1:?} cannot be handled as a {0}: ", kind.kind, kind.version);
-    if let Some(cause) = text.strip_prefix(&decoding_prefix) {
+    if let Some(cause) = CheckError::parse_cause(text, &kind.kind, &kind.version) {
         return decoding_errors(cause, kind, sent);
     }
 
@@ -199,10 +191,8 @@ fn cause_error(cause: &StatusCause) -> Message {
 }
 
 fn decoding_errors(cause: &str, kind: &Kind, sent: &Value) -> Vec<Message> {
-    match cause.strip_circumfix(STRICT_PREFIX, '"') {
-        Some(paths) => {
-            paths.split(STRICT_SEPARATOR).map(|path| Message::error(path, UNKNOWN_FIELD)).collect()
-        }
+    match CheckError::parse_unknown_fields(cause) {
+        Some(paths) => paths.into_iter().map(|path| Message::error(path, UNKNOWN_FIELD)).collect(),
         None => vec![Message::error(first_mismatch(kind, sent), cause)],
     }
 }

@@ -3,33 +3,35 @@
 //! An object can be refused for two reasons: the cluster's limits and policies reject it, or it is a hand-written
 //! sketch that no cluster would accept. A second server without limits and policies tells the two apart.
 
+mod identity;
 mod server;
 
-use k8s_openapi::api::core::v1::Pod;
+use kube_api::internal::{is_missing_priority_class, is_missing_runtime_class};
 use kube_api::{Level, User};
 use kube_cluster_compose::Failure;
 use kube_sched::simulation::Objects;
 use serde_json::Value;
-use tokio::runtime::Runtime;
+use tokio::runtime::{self, Runtime};
 
+pub(super) use self::identity::{DEFAULT_SERVICE_ACCOUNT, manifest_user, service_account};
+use self::server::{Server, error_text};
 use super::caveats::Warning;
 use super::refusal::Refusal;
-use crate::check::Config;
-use server::{Server, error_text};
-
-/// The ServiceAccount of a pod that names none. Every namespace has it.
-pub(super) const DEFAULT_SERVICE_ACCOUNT: &str = "default";
+use crate::check::{Config, Verdict};
 
 /// The admission of the simulated cluster, except for quotas. Every request is a dry run, so all forks can share it.
+///
+/// The simulation is synchronous, so the methods block. They must not be called within a Tokio runtime.
 #[derive(Debug)]
 pub(super) struct Admission {
     /// The server with the cluster's classes, limits and policies.
-    cluster: Server,
-    /// The server without limits and policies. It is started at the first refusal.
-    lenient: Option<Server>,
+    enforcing: Server,
+    /// The server with only the classes. Most simulations never need it, so it starts at the first refusal.
+    permissive: Option<Server>,
+    /// The configuration of both servers.
     config: Config,
     has_policies: bool,
-    /// The simulation is synchronous, so it blocks on this runtime for each request.
+    /// Declared last, so that it outlives the servers that run on it.
     runtime: Runtime,
 }
 
@@ -43,14 +45,34 @@ pub(super) struct Request<'a> {
 }
 
 impl Admission {
-    /// Starts a server with the classes and policies of `objects`. Must not be called within a runtime.
+    /// Starts a server of the Kubernetes version `level`, with the classes and policies of `objects`.
     pub(super) fn start(objects: &Objects, level: Level) -> Result<Self, Failure> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+        let runtime = runtime::Builder::new_current_thread().enable_time().build()?;
         let config = Config { level, ..Config::default() };
 
-        let mut cluster = runtime.block_on(Server::start(objects, &config))?;
-        let has_policies = runtime.block_on(cluster.enforce_policies(objects))?;
-        Ok(Self { cluster, lenient: None, config, has_policies, runtime })
+        let mut enforcing = runtime.block_on(Server::start(objects, &config))?;
+        let has_policies = runtime.block_on(enforcing.enforce_policies(objects))?;
+        Ok(Self { enforcing, permissive: None, config, has_policies, runtime })
+    }
+
+    /// Returns the object of a request with its defaults and mutations.
+    ///
+    /// # Errors
+    /// Returns [`Refusal::Rejected`] if this cluster refuses a valid object, and [`Refusal::Invalid`] if any cluster
+    /// would refuse it.
+    pub(super) fn admit(&mut self, objects: &Objects, request: Request<'_>) -> Result<Value, Refusal> {
+        let verdict = self.runtime.block_on(self.enforcing.dry_run(objects, request));
+        if let Some(admitted) = verdict.object() {
+            return Ok(admitted);
+        }
+
+        match self.dry_run_permissive(objects, request) {
+            Ok(permissive) if is_valid(&permissive) => Err(Refusal::Rejected(error_text(&verdict))),
+            // A limit or a policy may have hidden the fault from the first server, so the second one names it.
+            Ok(permissive) => Err(Refusal::Invalid(error_text(&permissive))),
+            // Without a second verdict the object counts as invalid, for which the caller adds a warning.
+            Err(_) => Err(Refusal::Invalid(error_text(&verdict))),
+        }
     }
 
     /// Returns whether admission policies are in force. A verdict can then depend on any field, such as the name.
@@ -60,55 +82,28 @@ impl Admission {
 
     /// Returns the warnings that have come up since the last call.
     pub(super) fn take_warnings(&mut self) -> Vec<Warning> {
-        self.cluster.take_warnings()
+        self.enforcing.take_warnings()
     }
 
-    /// Returns the object of a request with its defaults and mutations.
-    pub(super) fn admit(&mut self, objects: &Objects, request: Request<'_>) -> Result<Value, Refusal> {
-        let verdict = self.runtime.block_on(self.cluster.dry_run(objects, request));
-        if let Some(admitted) = verdict.object() {
-            return Ok(admitted);
-        }
-        let message = error_text(&verdict);
-
-        // Without the second server, the object counts as invalid, for which the caller adds a warning.
-        if self.lenient.is_none() {
-            self.lenient = self.runtime.block_on(Server::start(objects, &self.config)).ok();
-        }
-        let Some(lenient) = &mut self.lenient else { return Err(Refusal::Invalid(message)) };
+    /// Repeats a request without limits and policies. Fails only if the server cannot start.
+    fn dry_run_permissive(&mut self, objects: &Objects, request: Request<'_>) -> Result<Verdict, Failure> {
+        let server = match &mut self.permissive {
+            Some(server) => server,
+            slot @ None => slot.insert(self.runtime.block_on(Server::start(objects, &self.config))?),
+        };
 
         // An empty input gives the namespace no LimitRanges, and no labels for Pod Security.
-        let verdict = self.runtime.block_on(lenient.dry_run(&Objects::default(), request));
-        let cause = error_text(&verdict);
-
-        // A class can be deleted while a template names it, so such a pod is valid.
-        if verdict.object().is_some() || is_about_missing_class(&cause) {
-            Err(Refusal::Rejected(message))
-        } else {
-            Err(Refusal::Invalid(cause))
-        }
+        Ok(self.runtime.block_on(server.dry_run(&Objects::default(), request)))
     }
 }
 
-/// Returns the user who applies manifests. Policies often exempt `system:masters`, so it is in no such group.
-pub(super) fn manifest_user() -> User {
-    User::new("cluster-plan", ["system:authenticated"])
-}
-
-/// Returns the name of a pod's ServiceAccount.
-pub(super) fn service_account(pod: &Pod) -> &str {
-    let Some(spec) = &pod.spec else { return DEFAULT_SERVICE_ACCOUNT };
-
-    // `serviceAccount` is the deprecated alias of `serviceAccountName`.
-    match (spec.service_account_name.as_deref(), spec.service_account.as_deref()) {
-        (Some(name), _) if !name.is_empty() => name,
-        (_, Some(alias)) if !alias.is_empty() => alias,
-        _ => DEFAULT_SERVICE_ACCOUNT,
+/// Returns whether the verdict of the permissive server shows that some cluster would accept the object.
+fn is_valid(verdict: &Verdict) -> bool {
+    if verdict.object().is_some() {
+        return true;
     }
-}
 
-/// Recognizes the messages of the Priority and RuntimeClass plugins, whose status is a plain `Forbidden`.
-fn is_about_missing_class(message: &str) -> bool {
-    message.contains("no PriorityClass with name")
-        || (message.contains("RuntimeClass") && message.contains("not found"))
+    // A class can be deleted while a template names it, so such a pod is valid.
+    let mut texts = verdict.messages.iter().map(|message| message.text.as_str());
+    texts.any(|text| is_missing_priority_class(text) || is_missing_runtime_class(text))
 }

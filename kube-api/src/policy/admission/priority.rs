@@ -14,6 +14,15 @@ use super::{Admission, Operation, Review};
 /// The built-in PriorityClasses, which cannot be deleted.
 const SYSTEM_CLASSES: [&str; 2] = ["system-node-critical", "system-cluster-critical"];
 
+const MISSING_CLASS_PREFIX: &str = "no PriorityClass with name ";
+
+/// Returns whether a message is the rejection of a pod whose PriorityClass does not exist.
+///
+/// As upstream's is, the Status is a plain `Forbidden`, so a client has only the message.
+pub fn is_missing_priority_class(message: &str) -> bool {
+    message.contains(MISSING_CLASS_PREFIX)
+}
+
 #[derive(Debug)]
 pub(super) struct Priority;
 
@@ -134,9 +143,7 @@ fn unquoted(value: &Value) -> String {
 
 async fn get_priority_class(review: &Review<'_>, lookup: &dyn Lookup, name: &str) -> Result<Arc<Value>> {
     let class = lookup.get("scheduling.k8s.io", "priorityclasses", "", name).await?;
-    class.ok_or_else(|| {
-        Error::forbidden(review.target(), format!("no PriorityClass with name {name} was found"))
-    })
+    class.ok_or_else(|| Error::forbidden(review.target(), format!("{MISSING_CLASS_PREFIX}{name} was found")))
 }
 
 /// Returns the default PriorityClass. Concurrent writes can leave several, and then the lowest one applies.

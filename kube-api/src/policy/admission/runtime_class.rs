@@ -14,13 +14,22 @@ use serde_json::{Map, Value};
 
 use super::{Admission, Operation, Review, tolerations};
 
+const MISSING_CLASS_PREFIX: &str = "pod rejected: RuntimeClass ";
+
+/// Returns whether a message is the rejection of a pod whose RuntimeClass does not exist.
+///
+/// As upstream's is, the Status is a plain `Forbidden`, so a client has only the message.
+pub fn is_missing_runtime_class(message: &str) -> bool {
+    message.contains(MISSING_CLASS_PREFIX)
+}
+
 #[derive(Debug)]
 pub(super) struct RuntimeClass;
 
 /// The reason why a pod is rejected.
 #[derive(Debug, thiserror::Error)]
 enum Denial {
-    #[error("pod rejected: RuntimeClass {0:?} not found")]
+    #[error("{MISSING_CLASS_PREFIX}{0:?} not found")]
     ClassNotFound(String),
     #[error("pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead")]
     OverheadMismatch,

@@ -26,6 +26,11 @@ use super::{Admission, Operation, Review, namespace};
 use containers::PodSecurityInput;
 use standard::{NamespacePodSecurityPolicy, PodSecurityLevel, PodSecurityStandard};
 
+// The message of a violation starts with one of the two verbs, followed by the standard.
+const VIOLATES: &str = "violates ";
+const WOULD_VIOLATE: &str = "would violate ";
+const STANDARD_PREFIX: &str = "PodSecurity ";
+
 /// The number of existing pods that are checked when a namespace gets a new `enforce` standard.
 const MAX_PODS_TO_CHECK: usize = 3000;
 
@@ -136,16 +141,16 @@ impl Admission for PodSecurity {
 
         // `audit` comes first, so that the audit event of a rejected pod has its violations too.
         if let Some(message) = violation_message(policy.audit, level, &pod) {
-            add_audit_annotation(review, "audit-violations", format!("would violate {message}"));
+            add_audit_annotation(review, "audit-violations", format!("{WOULD_VIOLATE}{message}"));
         }
         if is_pod {
             add_audit_annotation(review, "enforce-policy", policy.enforce.to_string());
             if let Some(message) = violation_message(policy.enforce, level, &pod) {
-                return Err(Error::forbidden(review.target(), format!("violates {message}")));
+                return Err(Error::forbidden(review.target(), format!("{VIOLATES}{message}")));
             }
         }
         if let Some(message) = violation_message(policy.warn, level, &pod) {
-            review.context.recorder.warn(format!("would violate {message}"));
+            review.context.recorder.warn(format!("{WOULD_VIOLATE}{message}"));
         }
         Ok(())
     }
@@ -304,7 +309,15 @@ fn violation_message(
     if violations.is_empty() {
         return None;
     }
-    Some(format!("PodSecurity \"{standard}\": {}", format_violations(&violations)))
+    Some(format!("{STANDARD_PREFIX}\"{standard}\": {}", format_violations(&violations)))
+}
+
+/// Returns whether the text of a warning, or the cause of a rejection, is about a Pod Security violation.
+///
+/// As upstream does, the plugin gives a client nothing but this text.
+pub fn is_pod_security_violation(text: &str) -> bool {
+    let rest = text.strip_prefix(VIOLATES).or_else(|| text.strip_prefix(WOULD_VIOLATE));
+    rest.is_some_and(|rest| rest.starts_with(STANDARD_PREFIX))
 }
 
 fn format_violations(violations: &[PodSecurityViolation]) -> String {
