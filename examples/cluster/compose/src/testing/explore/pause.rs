@@ -59,7 +59,7 @@ impl Run<'_> {
             let start = Instant::now();
             let Ok(Some(PendingStep { step, release })) = timeout(remaining, steps.recv()).await else {
                 let message = format!("it did not end within its scenario_timeout of {limit:?}");
-                return self.scenario_failure(&message);
+                return Violation { is_scenario_timeout: true, ..self.scenario_failure(&message) };
             };
             remaining = remaining.saturating_sub(start.elapsed());
 

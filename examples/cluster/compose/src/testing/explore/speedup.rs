@@ -52,6 +52,10 @@ pub(super) fn suggest_slower_clock(pace: Pace, failed: &mut Outcome) {
 }
 
 fn is_timeout(violation: &Violation) -> bool {
+    if violation.is_scenario_timeout {
+        return true;
+    }
+
     let subject = violation.subject.to_lowercase();
     matches!(violation.symptom, Symptom::ScenarioFailed | Symptom::OperatorPanicked)
         && TIMEOUT_WORDS.iter().any(|word| subject.contains(word))

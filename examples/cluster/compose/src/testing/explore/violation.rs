@@ -59,13 +59,16 @@ pub(super) struct Violation {
     /// One line without values that vary. Runs with the same symptom and subject make up one finding.
     pub(super) subject: String,
     pub(super) details: Vec<String>,
+    /// Whether the scenario exceeded its `scenario_timeout`.
+    pub(super) is_scenario_timeout: bool,
 }
 
 impl Violation {
     /// Creates a violation whose subject is the first line of `text`.
     pub(super) fn new(symptom: Symptom, text: &str) -> Self {
         let mut lines = text.lines().map(str::to_owned);
-        Self { symptom, subject: lines.next().unwrap_or_default(), details: lines.collect() }
+        let subject = lines.next().unwrap_or_default();
+        Self { symptom, subject, details: lines.collect(), is_scenario_timeout: false }
     }
 
     /// Summarizes differences, which are sorted by importance. Returns `None` if there are none.
@@ -83,6 +86,7 @@ impl Violation {
             symptom,
             subject: first.location(),
             details: differences.iter().map(Difference::describe).collect(),
+            is_scenario_timeout: false,
         })
     }
 
