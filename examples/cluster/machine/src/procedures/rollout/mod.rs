@@ -1,5 +1,6 @@
 //! The commands that begin, preview, follow and stop a [rollout](crate::components::rollout).
 
+mod connect;
 mod progress;
 mod settings;
 mod status;

@@ -5,7 +5,8 @@ use std::path::Path;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::failure::Refusal;
 
-use super::progress::{self, connect_timeout};
+use super::connect::{connect, connect_timeout};
+use super::progress;
 use crate::components::ha::retry_for;
 use crate::components::rollout::api::RolloutApi;
 use crate::components::rollout::plan;
@@ -52,7 +53,7 @@ impl RolloutProcedure {
     /// # Errors
     /// Fails if the settings are rejected, or if the rollout that it follows stops.
     pub async fn perform(self, reporter: &Reporter) -> Result<(), Failure> {
-        let api = progress::connect(&self.config.data_dir).await?;
+        let api = connect(&self.config.data_dir).await?;
         match self.action {
             RolloutAction::Follow => self.follow(&api, reporter).await,
             RolloutAction::DryRun => self.dry_run(&api, reporter).await,

@@ -8,7 +8,8 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::failure::{Error, Refusal};
 use tokio::time::{Instant, sleep};
 
-use super::progress::{self, POLL_INTERVAL, connect_timeout};
+use super::connect::{connect, connect_timeout};
+use super::progress::{self, POLL_INTERVAL};
 use super::upgrade_plan::{UpgradeFacts, plan, target_binary};
 use crate::components::ha::retry_for;
 use crate::components::maintenance::backups::{self, SnapshotSource};
@@ -56,13 +57,13 @@ impl UpgradeProcedure {
     }
 
     pub(crate) async fn perform(self, reporter: &Reporter) -> Result<(), Failure> {
-        let api = progress::connect(&self.data_dir).await?;
+        let api = connect(&self.data_dir).await?;
         let stored = retry_for(connect_timeout(&self.data_dir), || api.read()).await?;
         if let Some(running) = stored.running() {
             if self.dry_run || running.change.settings().is_some() {
                 return Err(Refusal::Final(format!("a rollout is running: {running}")).into());
             }
-            return progress::follow(&api, running.clone(), reporter).await;
+            return Ok(progress::follow(&api, running.clone(), reporter).await?);
         }
 
         let facts = self.observe(&api, reporter).await?;
@@ -83,7 +84,7 @@ impl UpgradeProcedure {
 
         reporter.record(&steps);
         let rollout = self.begin(&api, rollout, reporter).await?;
-        progress::follow(&api, rollout, reporter).await
+        Ok(progress::follow(&api, rollout, reporter).await?)
     }
 
     async fn observe(&self, api: &RolloutApi, reporter: &Reporter) -> Result<UpgradeFacts, Failure> {
