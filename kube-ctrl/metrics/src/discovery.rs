@@ -1,172 +1,115 @@
 //! Discovery documents of the metrics API group, for clients and for the aggregating API server.
+//!
+//! The documents are written as JSON, like the OpenAPI ones. The types of k8s-openapi and kube would add fields that
+//! upstream omits: a `kind` in each group of a list, and empty lists of short names, categories and subresources.
+//!
+//! `versions` are always in order of preference.
 
-use kube::api::ObjectMeta;
-use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use crate::objects::{ListMeta, render};
+use crate::objects::render;
 use crate::route::GROUP;
 
+const VERBS: [&str; 2] = ["get", "list"];
+const RESOURCES: [Resource; 2] = [
+    Resource { plural: "nodes", kind: "NodeMetrics", is_namespaced: false },
+    Resource { plural: "pods", kind: "PodMetrics", is_namespaced: true },
+];
+
+/// Returns the `APIGroupList` for `/apis`.
+pub(crate) fn group_list(versions: &[&str]) -> Value {
+    render("APIGroupList", "v1", json!({"groups": [group_fields(versions)]}))
+}
+
+/// Returns the `APIGroup` for `/apis/GROUP`.
+pub(crate) fn group(versions: &[&str]) -> Value {
+    render("APIGroup", "v1", group_fields(versions))
+}
+
+/// Returns the `APIResourceList` for `/apis/GROUP/VERSION`.
+pub(crate) fn resource_list(version: &str) -> Value {
+    let resources = RESOURCES.map(Resource::api_resource);
+    let list = json!({"groupVersion": format!("{GROUP}/{version}"), "resources": resources});
+    render("APIResourceList", "v1", list)
+}
+
+/// Returns the `APIGroupDiscoveryList` for `/apis`, which has the resources of all versions in one response.
+pub(crate) fn aggregated(versions: &[&str]) -> Value {
+    let versions: Vec<_> = versions.iter().copied().map(version_discovery).collect();
+    let group = json!({"metadata": {"name": GROUP}, "versions": versions});
+    render("APIGroupDiscoveryList", "apidiscovery.k8s.io/v2", json!({"metadata": {}, "items": [group]}))
+}
+
+/// Returns an `APIGroup` without its `kind` and `apiVersion`.
+fn group_fields(versions: &[&str]) -> Value {
+    let versions: Vec<_> = versions.iter().copied().map(group_version).collect();
+    json!({"name": GROUP, "versions": versions, "preferredVersion": versions.first()})
+}
+
+/// Returns a `GroupVersionForDiscovery`.
+fn group_version(version: &str) -> Value {
+    json!({"groupVersion": format!("{GROUP}/{version}"), "version": version})
+}
+
+/// Returns an `APIVersionDiscovery`.
+fn version_discovery(version: &str) -> Value {
+    let resources = RESOURCES.map(|resource| resource.resource_discovery(version));
+    json!({"version": version, "resources": resources, "freshness": "Current"})
+}
+
 /// A served resource.
+#[derive(Clone, Copy)]
 struct Resource {
     plural: &'static str,
     kind: &'static str,
     is_namespaced: bool,
 }
 
-const RESOURCES: [Resource; 2] = [
-    Resource { plural: "nodes", kind: "NodeMetrics", is_namespaced: false },
-    Resource { plural: "pods", kind: "PodMetrics", is_namespaced: true },
-];
-const VERBS: &[&str] = &["get", "list"];
+impl Resource {
+    /// Returns the `APIResource`.
+    fn api_resource(self) -> Value {
+        json!({
+            "name": self.plural,
+            "singularName": "",
+            "namespaced": self.is_namespaced,
+            "kind": self.kind,
+            "verbs": VERBS,
+        })
+    }
 
-/// Returns the `APIGroupList` for `/apis`.
-pub(crate) fn groups(versions: &[&str]) -> Value {
-    render("APIGroupList", "v1", ApiGroupList { groups: vec![ApiGroup::new(versions)] })
-}
-
-/// Returns the `APIGroup` for `/apis/GROUP`.
-pub(crate) fn api_group(versions: &[&str]) -> Value {
-    render("APIGroup", "v1", ApiGroup::new(versions))
-}
-
-/// Returns the `APIResourceList` for `/apis/GROUP/VERSION`.
-pub(crate) fn resources(version: &str) -> Value {
-    let resources = RESOURCES.iter().map(ApiResource::new).collect();
-    render(
-        "APIResourceList",
-        "v1",
-        ApiResourceList { group_version: format!("{GROUP}/{version}"), resources },
-    )
-}
-
-/// Returns the aggregated discovery document for `/apis`.
-pub(crate) fn aggregated(versions: &[&str]) -> Value {
-    let group = GroupDiscovery {
-        metadata: ObjectMeta { name: Some(GROUP.to_owned()), ..ObjectMeta::default() },
-        versions: versions.iter().copied().map(VersionDiscovery::new).collect(),
-    };
-    let list = GroupDiscoveryList { metadata: ListMeta {}, items: vec![group] };
-    render("APIGroupDiscoveryList", "apidiscovery.k8s.io/v2", list)
-}
-
-#[derive(Serialize)]
-struct ApiGroupList<'a> {
-    groups: Vec<ApiGroup<'a>>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct ApiGroup<'a> {
-    name: &'static str,
-    versions: Vec<GroupVersion<'a>>,
-    preferred_version: Option<GroupVersion<'a>>,
-}
-
-impl<'a> ApiGroup<'a> {
-    /// `versions` are in order of preference.
-    fn new(versions: &[&'a str]) -> Self {
-        Self {
-            name: GROUP,
-            versions: versions.iter().copied().map(GroupVersion::new).collect(),
-            preferred_version: versions.first().copied().map(GroupVersion::new),
-        }
+    /// Returns the `APIResourceDiscovery`.
+    fn resource_discovery(self, version: &str) -> Value {
+        let scope = if self.is_namespaced { "Namespaced" } else { "Cluster" };
+        json!({
+            "resource": self.plural,
+            "responseKind": {"group": GROUP, "version": version, "kind": self.kind},
+            "scope": scope,
+            "singularResource": "",
+            "verbs": VERBS,
+        })
     }
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct GroupVersion<'a> {
-    group_version: String,
-    version: &'a str,
-}
+#[cfg(test)]
+mod tests {
+    use kube::core::discovery::v2::APIGroupDiscoveryList;
 
-impl<'a> GroupVersion<'a> {
-    fn new(version: &'a str) -> Self {
-        Self { group_version: format!("{GROUP}/{version}"), version }
+    use super::*;
+
+    #[test]
+    fn discovery_prefers_first_version() {
+        let list = group_list(&["v1", "v1beta1"]);
+        assert_eq!(list["kind"], "APIGroupList");
+        assert_eq!(list["groups"][0]["preferredVersion"]["groupVersion"], "metrics.k8s.io/v1");
     }
-}
 
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct ApiResourceList {
-    group_version: String,
-    resources: Vec<ApiResource>,
-}
+    #[test]
+    fn aggregated_discovery_decodes_as_kube_type() {
+        let list: APIGroupDiscoveryList = serde_json::from_value(aggregated(&["v1", "v1beta1"])).unwrap();
 
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct ApiResource {
-    name: &'static str,
-    singular_name: &'static str,
-    namespaced: bool,
-    kind: &'static str,
-    verbs: &'static [&'static str],
-}
-
-impl ApiResource {
-    fn new(resource: &Resource) -> Self {
-        Self {
-            name: resource.plural,
-            singular_name: "",
-            namespaced: resource.is_namespaced,
-            kind: resource.kind,
-            verbs: VERBS,
-        }
+        let pods = &list.items[0].versions[1].resources[1];
+        assert_eq!(pods.resource.as_deref(), Some("pods"));
+        assert_eq!(pods.scope.as_deref(), Some("Namespaced"));
+        assert_eq!(pods.response_kind.as_ref().unwrap().version.as_deref(), Some("v1beta1"));
     }
-}
-
-#[derive(Serialize)]
-struct GroupDiscoveryList<'a> {
-    metadata: ListMeta,
-    items: Vec<GroupDiscovery<'a>>,
-}
-
-#[derive(Serialize)]
-struct GroupDiscovery<'a> {
-    metadata: ObjectMeta,
-    versions: Vec<VersionDiscovery<'a>>,
-}
-
-#[derive(Serialize)]
-struct VersionDiscovery<'a> {
-    version: &'a str,
-    resources: Vec<ResourceDiscovery<'a>>,
-    freshness: &'static str,
-}
-
-impl<'a> VersionDiscovery<'a> {
-    fn new(version: &'a str) -> Self {
-        let resources = RESOURCES.iter().map(|resource| ResourceDiscovery::new(resource, version)).collect();
-        Self { version, resources, freshness: "Current" }
-    }
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct ResourceDiscovery<'a> {
-    resource: &'static str,
-    response_kind: GroupVersionKind<'a>,
-    scope: &'static str,
-    singular_resource: &'static str,
-    verbs: &'static [&'static str],
-}
-
-impl<'a> ResourceDiscovery<'a> {
-    fn new(resource: &Resource, version: &'a str) -> Self {
-        Self {
-            resource: resource.plural,
-            response_kind: GroupVersionKind { group: GROUP, version, kind: resource.kind },
-            scope: if resource.is_namespaced { "Namespaced" } else { "Cluster" },
-            singular_resource: "",
-            verbs: VERBS,
-        }
-    }
-}
-
-#[derive(Serialize)]
-struct GroupVersionKind<'a> {
-    group: &'static str,
-    version: &'a str,
-    kind: &'static str,
 }

@@ -254,7 +254,7 @@ struct List<T> {
 
 /// A list's metadata, which is empty because metrics have no resource version.
 #[derive(Serialize)]
-pub(crate) struct ListMeta {}
+struct ListMeta {}
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]

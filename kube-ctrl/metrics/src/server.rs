@@ -105,9 +105,9 @@ impl MetricsServer {
             MetricsApiRoute::Groups if format == ResponseFormat::Discovery => {
                 Ok(discovery::aggregated(versions))
             }
-            MetricsApiRoute::Groups => Ok(discovery::groups(versions)),
-            MetricsApiRoute::Group => Ok(discovery::api_group(versions)),
-            MetricsApiRoute::Resources(version) => Ok(discovery::resources(version)),
+            MetricsApiRoute::Groups => Ok(discovery::group_list(versions)),
+            MetricsApiRoute::Group => Ok(discovery::group(versions)),
+            MetricsApiRoute::Resources(version) => Ok(discovery::resource_list(version)),
             MetricsApiRoute::OpenApi => Ok(openapi::v2(versions)),
             MetricsApiRoute::OpenApiIndex => Ok(openapi::index(versions)),
             MetricsApiRoute::OpenApi3(version) => Ok(openapi::v3(version)),
