@@ -17,7 +17,7 @@ use serde_json::Value;
 
 pub(crate) use policy::{BackendTlsPolicySpec, SubjectAltName};
 pub(crate) use route::{
-    BackendRef, Cors, Fraction, GrpcMatch, GrpcRouteSpec, GrpcRule, HeaderModifier, HttpMatch,
+    BackendRef, Cors, Fraction, GrpcMatch, GrpcMethod, GrpcRouteSpec, GrpcRule, HeaderModifier, HttpMatch,
     HttpRouteFilter, HttpRouteSpec, HttpRule, NameValueMatch, PathModifier, RequestMirror, RequestRedirect,
     TcpRouteSpec, TlsRouteSpec, UdpRouteSpec,
 };

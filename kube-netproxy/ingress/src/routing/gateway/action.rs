@@ -10,7 +10,7 @@ use super::backend_resolver::BackendResolver;
 use super::cors::CorsFilter;
 use super::error::RuleError;
 use super::filter::{PathRewrite, RedirectFilter, parse_header_modifier};
-use super::route::GatewayRoute;
+use super::route::{GatewayRoute, RouteKind};
 use crate::backends::backend::Backend;
 use crate::protocol::header_edits::HeaderEdits;
 use crate::resources::gateway_api::{Fraction, HttpRouteFilter, HttpRule, RequestMirror};
@@ -99,7 +99,7 @@ impl RuleAction {
             return Err(RuleError::UnsupportedField("sessionPersistence"));
         }
 
-        let mut action = Self { is_grpc: route.is_grpc(), ..Self::default() };
+        let mut action = Self { is_grpc: route.kind == RouteKind::Grpc, ..Self::default() };
         for filter in &rule.filters {
             action.add_filter(filter, resolver)?;
         }
@@ -129,7 +129,7 @@ impl RuleAction {
 
     /// Creates an action that fails all requests, with the status code for the kind of `route`.
     pub(super) fn fail_closed_for(route: &GatewayRoute) -> Self {
-        Self { is_grpc: route.is_grpc(), ..Self::fail_closed() }
+        Self { is_grpc: route.kind == RouteKind::Grpc, ..Self::fail_closed() }
     }
 
     pub(super) fn misdirected() -> Self {

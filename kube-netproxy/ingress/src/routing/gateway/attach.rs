@@ -102,7 +102,7 @@ fn record_for_events(route: &GatewayRoute, compiled: &CompiledRoute, plan: &mut 
     }
     plan.route_backends.push(RouteBackends {
         route: route.reference(),
-        transport: route.transport(),
+        transport: route.kind.transport(),
         backends: compiled.backends.clone(),
     });
 }
@@ -149,7 +149,7 @@ fn attach_to_gateway(
         // `attachedRoutes` counts the accepted routes, even if the listener cannot serve them.
         best = Attachment::Attached;
         if compiled.rejection.is_none() {
-            listener.attached.insert((route.kind, route.name()));
+            listener.attached.insert((route.kind, route.namespaced_name()));
         }
         if !listener.is_servable {
             continue;
@@ -191,12 +191,17 @@ fn add_rules(
     compiled: &CompiledRoute,
 ) {
     for rule in &compiled.rules {
-        if !route.is_http() {
+        if !route.kind.carries_http() {
             table.stream_listener(listener_host).add(host, &rule.action);
         } else if compiled.closes_hosts {
             table.close_host(listener_host, host, rule.clone());
         } else {
-            table.add(listener_host, host, rule.precedence(route.created(), route.name()), rule.clone());
+            table.add(
+                listener_host,
+                host,
+                rule.precedence(route.created(), route.namespaced_name()),
+                rule.clone(),
+            );
         }
     }
 }

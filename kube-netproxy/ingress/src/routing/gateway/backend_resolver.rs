@@ -10,7 +10,7 @@ use kube_ctrl_informer::Key;
 
 use super::backend_tls::BackendTlsPolicies;
 use super::input::GatewayReconcileInput;
-use super::route::GatewayRoute;
+use super::route::{GatewayRoute, RouteKind};
 use super::service::GatewayService;
 use super::status::Condition;
 use crate::annotations::classify::find_service_access_annotation;
@@ -78,25 +78,25 @@ impl<'a> BackendResolver<'a> {
             return Err(Condition::unresolved("UnsupportedAnnotation", message));
         }
 
-        let protocol = self.route.transport();
+        let protocol = self.route.kind.transport();
         let service_backend = IngressServiceBackend {
             name: key.name.clone(),
             port: Some(ServiceBackendPort { number: reference.port, name: None }),
         };
         let port = find_port_for(protocol, &service, &service_backend);
-        if !self.route.is_http() && port.is_none() {
+        if !self.route.kind.carries_http() && port.is_none() {
             let message = format!("Service {key} has no such {protocol} port");
             return Err(Condition::unresolved("BackendNotFound", message));
         }
 
         // Such a route could lead back to itself, and nothing in a stream or datagram would end the loop.
         let mut backend = Backend::from_port(&key.namespace, &service_backend, port, &slices);
-        if !self.route.is_http() && self.leads_to_gateway(&service, &backend) {
+        if !self.route.kind.carries_http() && self.leads_to_gateway(&service, &backend) {
             return Err(Condition::unresolved("InvalidKind", format!("Service {key} leads to a Gateway")));
         }
 
         // gRPC needs HTTP/2, whatever the port's `appProtocol` says.
-        backend.http2 |= self.route.is_grpc();
+        backend.http2 |= self.route.kind == RouteKind::Grpc;
         self.policies.apply(&key, port.and_then(|port| port.name.as_deref()), &mut backend);
         Ok((key, backend))
     }
@@ -112,7 +112,7 @@ impl<'a> BackendResolver<'a> {
             return Err(Condition::unresolved("InvalidKind", message));
         }
 
-        let from = ReferenceSource { kind: self.route.kind, namespace: self.route.namespace() };
+        let from = ReferenceSource { kind: self.route.kind.as_str(), namespace: self.route.namespace() };
         if !is_reference_permitted(&self.input.grants, from, kind, namespace, name) {
             let message = format!("no ReferenceGrant permits the reference to Service {namespace}/{name}");
             return Err(Condition::unresolved("RefNotPermitted", message));

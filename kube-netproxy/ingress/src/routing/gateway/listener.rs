@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::input::GatewayReconcileInput;
 use super::ports::{conflict_condition, listener_keys_for};
-use super::route::GatewayRoute;
+use super::route::{GatewayRoute, RouteKind};
 use super::status::{Condition, ConditionContext};
 use crate::annotations::classify::find_access_annotation;
 use crate::protocol::host::host_key;
@@ -36,7 +36,7 @@ pub(super) struct ValidatedListener<'a> {
     pub(super) listener_keys: Vec<ListenerKey>,
     pub(super) certificates: Vec<Arc<CertifiedKey>>,
     /// The attached routes, by kind and name. A set, because a route may refer to the same listener twice.
-    pub(super) attached: BTreeSet<(&'static str, String)>,
+    pub(super) attached: BTreeSet<(RouteKind, String)>,
     /// Whether the listener restricts access in an unsupported way. It then fails all requests for its hosts,
     /// so that other listeners do not serve them.
     pub(super) fails_closed: bool,
@@ -45,7 +45,7 @@ pub(super) struct ValidatedListener<'a> {
     /// The step that keeps a servable listener from being `Programmed`.
     pub(super) waiting_for: Option<String>,
     /// The route kinds that may attach.
-    kinds: Vec<&'static str>,
+    kinds: Vec<RouteKind>,
     /// All conditions but `Programmed`, which also depends on the replicas.
     conditions: Vec<Condition>,
 }
@@ -153,7 +153,8 @@ impl<'a> ValidatedListener<'a> {
 
         let mut conditions = self.conditions.clone();
         conditions.push(self.programmed_condition());
-        let kinds: Vec<_> = self.kinds.iter().map(|kind| json!({"group": GROUP, "kind": kind})).collect();
+        let kinds: Vec<_> =
+            self.kinds.iter().map(|kind| json!({"group": GROUP, "kind": kind.as_str()})).collect();
 
         json!({
             "name": self.spec.name,
@@ -192,7 +193,7 @@ fn unsupported_restriction<'g>(
 }
 
 /// Returns the route kinds that a listener supports, and an `InvalidRouteKinds` condition if it also lists others.
-fn supported_kinds(spec: &Listener) -> (Vec<&'static str>, Option<Condition>) {
+fn supported_kinds(spec: &Listener) -> (Vec<RouteKind>, Option<Condition>) {
     let listed = &spec.allowed_routes.kinds;
     let possible = spec.route_kinds();
     if listed.is_empty() || possible.is_empty() {
@@ -202,13 +203,14 @@ fn supported_kinds(spec: &Listener) -> (Vec<&'static str>, Option<Condition>) {
     let supported: Vec<_> = listed
         .iter()
         .filter(|entry| entry.group.as_deref().is_none_or(|group| group == GROUP))
-        .filter_map(|entry| possible.iter().copied().find(|kind| *kind == entry.kind))
+        .filter_map(|entry| possible.iter().copied().find(|kind| kind.as_str() == entry.kind))
         .collect();
     if supported.len() == listed.len() {
         return (supported, None);
     }
 
-    let message = format!("the protocol {} supports only {}", spec.protocol, possible.join(" and "));
+    let names: Vec<_> = possible.iter().map(|kind| kind.as_str()).collect();
+    let message = format!("the protocol {} supports only {}", spec.protocol, names.join(" and "));
     (supported, Some(Condition::unresolved("InvalidRouteKinds", message)))
 }
 

@@ -8,7 +8,7 @@
 //! | `input`, `plan`, `desired_state` | the plan's input, its steps and its result |
 //! | `class`, `managed`, `listener`, `listener_set` | validating GatewayClasses, Gateways and their listeners |
 //! | `ports`, `service`, `listener_path`, `readiness` | a Gateway's dedicated address, and when it is `Programmed` |
-//! | `route`, `size`, `compiled`, `attach` | compiling routes within a memory limit, and attaching them to listeners |
+//! | `route`, `grpc`, `size`, `compiled`, `attach` | compiling routes within a memory limit, and attaching them to listeners |
 //! | `rule`, `pattern` | a rule's matches |
 //! | `action`, `filter`, `cors`, `backend_resolver`, `backend_tls` | a rule's filters and backends |
 //! | `status`, `error` | status conditions, and the reasons for dropping a rule |
@@ -24,6 +24,7 @@ mod cors;
 mod desired_state;
 mod error;
 mod filter;
+mod grpc;
 mod input;
 mod listener;
 mod listener_path;

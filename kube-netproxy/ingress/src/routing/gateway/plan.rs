@@ -85,7 +85,7 @@ fn plan_routes(
 
     // Older routes come first, both for the memory of their namespace and among competing TLS, TCP and UDP routes.
     let mut routes: Vec<_> = input.routes.iter().collect();
-    routes.sort_by_key(|route| (route.created(), route.name()));
+    routes.sort_by_key(|route| (route.created(), route.namespaced_name()));
 
     let mut budgets = HashMap::new();
     for route in routes {

@@ -4,13 +4,11 @@ use std::collections::HashMap;
 
 use kube_ctrl_informer::Key;
 
+use super::route::RouteKind;
 use super::service::GatewayService;
 use super::status::Condition;
 use crate::protocol::listener_key::{ListenerKey, SharedListenerPorts, SocketProtocol};
-use crate::resources::gateway_api::{
-    GatewayApiSpec, GatewaySpec, GrpcRouteSpec, HttpRouteSpec, Listener, TcpRouteSpec, TlsRouteSpec,
-    UdpRouteSpec,
-};
+use crate::resources::gateway_api::{GatewaySpec, Listener};
 
 impl Listener {
     /// Returns `None` if the listener's protocol is not supported.
@@ -25,12 +23,12 @@ impl Listener {
     }
 
     /// Returns the route kinds that can attach to a listener of this protocol.
-    pub(super) fn route_kinds(&self) -> &'static [&'static str] {
+    pub(super) fn route_kinds(&self) -> &'static [RouteKind] {
         match self.protocol.as_str() {
-            "HTTP" | "HTTPS" => &[HttpRouteSpec::KIND, GrpcRouteSpec::KIND],
-            "TLS" => &[TlsRouteSpec::KIND],
-            "TCP" => &[TcpRouteSpec::KIND],
-            "UDP" => &[UdpRouteSpec::KIND],
+            "HTTP" | "HTTPS" => &[RouteKind::Http, RouteKind::Grpc],
+            "TLS" => &[RouteKind::Tls],
+            "TCP" => &[RouteKind::Tcp],
+            "UDP" => &[RouteKind::Udp],
             _ => &[],
         }
     }
