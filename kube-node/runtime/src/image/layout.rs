@@ -12,8 +12,8 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::document::{
-    ImageConfigFile, MAX_DOCUMENT_BYTES, MAX_INDEX_DEPTH, ManifestOrIndex, architecture, decode,
-    foreign_platform,
+    Descriptor, ImageConfigFile, ImageIndex, ImageManifest, MAX_DOCUMENT_BYTES, MAX_INDEX_DEPTH,
+    ManifestOrIndex, RawManifest, architecture, decode, foreign_platform,
 };
 use super::layer::digest_of;
 use super::registry::ImageReference;
@@ -42,12 +42,6 @@ struct DockerManifest {
     repo_tags: Vec<String>,
     #[serde(default)]
     layers: Vec<PathBuf>,
-}
-
-/// The descriptors in an OCI image manifest.
-struct OciManifest {
-    config: ManifestOrIndex,
-    layers: Vec<ManifestOrIndex>,
 }
 
 /// Returns the images for the host platform, and fails if there are none. Unnamed images are named after `file`.
@@ -169,7 +163,7 @@ fn merge(mut images: Vec<OciLayoutImage>, indexed: Vec<OciLayoutImage>) -> Vec<O
 }
 
 fn oci_images(dir: &Path, stem: &str) -> io::Result<Vec<OciLayoutImage>> {
-    let index: ManifestOrIndex = read_document(dir, "index.json")?;
+    let index: ImageIndex = read_document(dir, "index.json")?;
     let mut images = Vec::new();
     let mut config_bytes = 0;
 
@@ -196,7 +190,7 @@ fn oci_images(dir: &Path, stem: &str) -> io::Result<Vec<OciLayoutImage>> {
 
 /// Returns the image name from an index entry's annotations, using the directory or archive name as the
 /// repository if they give only a tag.
-fn oci_name(entry: &ManifestOrIndex, stem: &str) -> String {
+fn oci_name(entry: &Descriptor, stem: &str) -> String {
     let full = entry.annotations.get("io.containerd.image.name");
     match full.or_else(|| entry.annotations.get("org.opencontainers.image.ref.name")) {
         Some(name) if name.contains(['/', ':']) => name.clone(),
@@ -206,17 +200,18 @@ fn oci_name(entry: &ManifestOrIndex, stem: &str) -> String {
 }
 
 /// Resolves a digest to its manifest, following multi-platform indexes.
-fn find_manifest(dir: &Path, digest: &str, depth: usize) -> io::Result<Option<OciManifest>> {
-    let document: ManifestOrIndex = decode(&read_verified(dir, digest)?)?;
-    if let Some(config) = document.config {
-        return Ok(Some(OciManifest { config: *config, layers: document.layers }));
-    }
+fn find_manifest(dir: &Path, digest: &str, depth: usize) -> io::Result<Option<ImageManifest>> {
+    let document: RawManifest = decode(&read_verified(dir, digest)?)?;
+    let index = match document.classify() {
+        ManifestOrIndex::Manifest(manifest) => return Ok(Some(manifest)),
+        ManifestOrIndex::Index(index) => index,
+    };
     if depth >= MAX_INDEX_DEPTH {
         return Ok(None);
     }
 
     // `docker save` lists every platform of an image, but contains only those that were pulled.
-    for entry in document.compatible_manifests() {
+    for entry in index.compatible_manifests() {
         if blob_path(dir, &entry.digest).is_ok() {
             return find_manifest(dir, &entry.digest, depth + 1);
         }

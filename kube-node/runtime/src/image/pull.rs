@@ -12,7 +12,7 @@ use kube_node_seam::progress::{LayerByteCounter, Progress};
 use kube_node_seam::{Error, RegistryAuth, Result};
 
 use super::disk_space::is_disk_full;
-use super::document::ManifestOrIndex;
+use super::document::Descriptor;
 use super::gc::DOWNLOAD_RETENTION;
 use super::registry::{BlobDownload, ImageReference, PullEndpoints, RegistryError, ResolvedReference};
 use super::stack::{LayerExtractor, LayerSource, MAX_LAYERS, StagedLayer, UnpackError, UnpackedImage};
@@ -143,7 +143,7 @@ struct RemoteLayer<'a> {
     store: &'a ImageStore,
     registry: &'a str,
     sources: &'a PullEndpoints<'a>,
-    descriptor: &'a ManifestOrIndex,
+    descriptor: &'a Descriptor,
     blob: Arc<BlobFile>,
 }
 

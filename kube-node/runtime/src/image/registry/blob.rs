@@ -10,14 +10,14 @@ use super::{
     retry::{Backoff, with_retries},
     transport::RegistryRequest,
 };
-use crate::image::document::{MAX_DOCUMENT_BYTES, ManifestOrIndex};
+use crate::image::document::{Descriptor, MAX_DOCUMENT_BYTES};
 
 /// The number of downloaded bytes that counts as progress and resets the retry budget.
 const MIN_PROGRESS_BYTES: u64 = 1 << 20;
 
 impl RepositoryClient<'_> {
     /// Fetches an image's config blob.
-    pub(super) async fn fetch_config(&self, blob: &ManifestOrIndex) -> Result<Vec<u8>, RegistryError> {
+    pub(super) async fn fetch_config(&self, blob: &Descriptor) -> Result<Vec<u8>, RegistryError> {
         // This validates the digest before it becomes part of a request path.
         let verifier = DigestVerifier::require(&blob.digest)?;
         let uri = self.uri(Resource::Blob(&blob.digest))?;

@@ -12,7 +12,7 @@ use kube_node_seam::progress::LayerByteCounter;
 
 use super::{RegistryError, digest::DigestVerifier};
 use crate::image::disk_space::DiskSpaceGuard;
-use crate::image::document::ManifestOrIndex;
+use crate::image::document::Descriptor;
 use crate::image::stack::LayerArchive;
 use crate::image::store::blocking;
 
@@ -59,7 +59,7 @@ pub(crate) struct DownloadReader {
 
 impl BlobDownload {
     /// Returns the name of a blob's download file.
-    pub(crate) fn file_name(blob: &ManifestOrIndex) -> Result<String, RegistryError> {
+    pub(crate) fn file_name(blob: &Descriptor) -> Result<String, RegistryError> {
         // The digest comes from the registry, so it is validated before it becomes part of a path.
         DigestVerifier::require(&blob.digest)?;
         let size = size_of_blob(blob)?;
@@ -68,7 +68,7 @@ impl BlobDownload {
 
     /// Opens a download, resuming from the file's existing content if there is any.
     pub(crate) async fn open(
-        blob: &ManifestOrIndex,
+        blob: &Descriptor,
         path: &Path,
         progress: LayerByteCounter,
     ) -> Result<(Self, DownloadReader), RegistryError> {
@@ -149,7 +149,7 @@ impl BlobDownload {
     }
 }
 
-fn size_of_blob(blob: &ManifestOrIndex) -> Result<u64, RegistryError> {
+fn size_of_blob(blob: &Descriptor) -> Result<u64, RegistryError> {
     blob.size.ok_or_else(|| RegistryError::Content(format!("blob {} without a size", blob.digest)))
 }
 

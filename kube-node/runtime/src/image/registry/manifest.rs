@@ -11,7 +11,10 @@ use super::{
     transport::RegistryRequest,
 };
 use crate::image::{
-    document::{MAX_DOCUMENT_BYTES, MAX_INDEX_DEPTH, ManifestOrIndex, architecture, decode},
+    document::{
+        ImageManifest, MAX_DOCUMENT_BYTES, MAX_INDEX_DEPTH, ManifestOrIndex, RawManifest, architecture,
+        decode,
+    },
     layer::digest_of,
 };
 
@@ -56,7 +59,7 @@ impl RepositoryClient<'_> {
     pub(super) async fn manifest_and_config(
         &self,
         resolved: ResolvedReference,
-    ) -> Result<(ManifestOrIndex, Vec<u8>), RegistryError> {
+    ) -> Result<(ImageManifest, Vec<u8>), RegistryError> {
         let ResolvedReference { mut digest, document: mut fetched } = resolved;
         for _ in 0..MAX_INDEX_DEPTH {
             let document = match fetched.take() {
@@ -64,12 +67,14 @@ impl RepositoryClient<'_> {
                 None => self.fetch_by_digest(&digest).await?,
             };
 
-            // Only a manifest has a config. Any other document is an index.
-            if let Some(descriptor) = &document.config {
-                let config = self.fetch_config(descriptor).await?;
-                return Ok((document, config));
-            }
-            let Some(best) = document.best_manifest() else {
+            let index = match document {
+                ManifestOrIndex::Manifest(manifest) => {
+                    let config = self.fetch_config(&manifest.config).await?;
+                    return Ok((manifest, config));
+                }
+                ManifestOrIndex::Index(index) => index,
+            };
+            let Some(best) = index.best_manifest() else {
                 return Err(RegistryError::Content(format!(
                     "no match for platform linux/{} in manifest: not found",
                     architecture()
@@ -163,17 +168,17 @@ fn may_be_tls_server(result: &Result<RegistryResponse, RegistryError>) -> bool {
 }
 
 fn parse_manifest(body: &[u8], digest: &str) -> Result<ManifestOrIndex, RegistryError> {
-    let document: ManifestOrIndex =
+    let document: RawManifest =
         decode(body).map_err(|error| RegistryError::Content(format!("manifest {digest}: {error}")))?;
     if document.schema_version == 1 {
         return Err(RegistryError::Content(format!("manifest {digest}: schema version 1 is not supported")));
     }
 
     // Reject the ambiguous document: different clients could read it as an index or as a manifest.
-    if document.config.is_some() && !document.manifests.is_empty() {
+    if document.is_ambiguous() {
         return Err(RegistryError::Content(format!("manifest {digest}: both an index and a manifest")));
     }
-    Ok(document)
+    Ok(document.classify())
 }
 
 /// Returns the digest from a response's `Docker-Content-Digest` header, if it is valid.

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::{BlobDownload, RegistryError, RepositoryClient, ResolvedReference};
-use crate::image::document::ManifestOrIndex;
+use crate::image::document::ImageManifest;
 
 /// The endpoints for one pull. Each fetch tries them in order, starting with the endpoint that resolved the
 /// image reference.
@@ -39,7 +39,7 @@ impl<'a> PullEndpoints<'a> {
     pub(crate) async fn manifest_and_config(
         &self,
         resolved: ResolvedReference,
-    ) -> Result<(ManifestOrIndex, Vec<u8>), RegistryError> {
+    ) -> Result<(ImageManifest, Vec<u8>), RegistryError> {
         let mut failures = EndpointFailures::default();
         for repository in self.remaining() {
             match repository.manifest_and_config(resolved.clone()).await {

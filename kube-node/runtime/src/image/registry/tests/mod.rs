@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use self::server::{FakeRegistry, digest};
 use super::{BlobDownload, ImageReference, PullEndpoints, RegistryClient, RegistryError, RetryPolicy};
-use crate::image::document::ManifestOrIndex;
+use crate::image::document::Descriptor;
 
 /// Returns a retry policy with a short backoff for speed, and the default timeouts for slow machines.
 fn retry_policy() -> RetryPolicy {
@@ -60,7 +60,7 @@ async fn pull(
     Ok((digest, blobs))
 }
 
-async fn download(sources: &PullEndpoints<'_>, blob: &ManifestOrIndex) -> Result<Vec<u8>, RegistryError> {
+async fn download(sources: &PullEndpoints<'_>, blob: &Descriptor) -> Result<Vec<u8>, RegistryError> {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("blob");
     let (mut download, _) = BlobDownload::open(blob, &path, Default::default()).await?;
@@ -70,7 +70,7 @@ async fn download(sources: &PullEndpoints<'_>, blob: &ManifestOrIndex) -> Result
 
 /// Downloads a single blob.
 async fn blob(server: &FakeRegistry, digest: &str, size: u64) -> Result<Vec<u8>, RegistryError> {
-    let blob: ManifestOrIndex = serde_json::from_value(json!({"digest": digest, "size": size})).unwrap();
+    let blob: Descriptor = serde_json::from_value(json!({"digest": digest, "size": size})).unwrap();
     download(&client().sources(&demo_reference(server, ":v1"), None).await?, &blob).await
 }
 
