@@ -126,7 +126,7 @@ pub use kube_node_seam::{Error, Result};
 pub use kube_shared_base::Clock;
 pub use kube_shared_telemetry::trace::TracingConfig;
 pub use storage::csi;
-pub use storage::volumes::{LocalVolumes, VolumeFolders};
+pub use storage::volumes::{LocalVolumes, TrashedVolume, VolumeFolders};
 
 // Dependencies whose types appear in the API.
 pub use async_trait::async_trait;

@@ -201,7 +201,8 @@ impl Kubelet {
     }
 
     /// Adds local volumes as a storage plugin. A provisioner can create and delete them through
-    /// [`server`](Self::server), with `PUT` and `DELETE` on `/volumes/NAME`.
+    /// [`server`](Self::server), with `PUT` and `DELETE` on `/volumes/NAME`. A deleted volume goes to the
+    /// [trash](LocalVolumes::move_to_trash), which is served at `/trash`, unless the request has `erase=true`.
     #[must_use]
     pub fn with_local_volumes(self, volumes: LocalVolumes) -> Self {
         self.plugins.add(Arc::new(volumes.clone()));

@@ -5,6 +5,8 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
+use super::VolumeRecord;
+
 /// The directories that back local-path volumes, by volume name.
 ///
 /// Creating and removing a directory must both be idempotent: they may be called again after success or
@@ -49,6 +51,12 @@ pub trait VolumeDirectories: Debug + Send + Sync + 'static {
 
     /// Removes a volume and its contents from a node, without following symlinks. Succeeds if there is none.
     async fn remove_from(&self, node: &str, volume: &str) -> Result<(), String>;
+
+    /// Removes a volume, but keeps its data and `record` for a while, so that the deletion can be undone. Succeeds if
+    /// there is none. A backend without a trash leaves this to [`remove_from`](Self::remove_from), which is the default.
+    async fn move_to_trash(&self, node: &str, volume: &str, _record: &VolumeRecord) -> Result<(), String> {
+        self.remove_from(node, volume).await
+    }
 }
 
 /// A volume to create.

@@ -20,14 +20,19 @@
 //! under disk pressure. A StorageClass with the parameter
 //! `sized: "true"` gets volumes of the CSI driver [`DRIVER`] instead, which enforce their size and can be raw block volumes; `fsType`
 //! chooses their file system. Other parameters, and PVCs with a data source or a selector, are refused.
+//!
+//! A released volume goes to its node's [trash](VolumeDirectories::move_to_trash), unless its PVC or its StorageClass has
+//! [`ERASE_ANNOTATION`].
 
 mod directories;
 mod plan;
+mod record;
 #[cfg(test)]
 mod tests;
 mod view;
 
 pub use directories::{MemoryFolders, ProvisionRequest, VolumeDirectories};
+pub use record::{VolumeLocation, VolumeRecord};
 
 use crate::error::{Error, Result};
 use crate::objects::metadata::annotation;
@@ -48,6 +53,9 @@ pub const PROVISIONER: &str = "kube-node/local-path";
 
 /// The CSI driver of volumes with an enforced size, which `kube_node::LocalVolumes` implements.
 pub const DRIVER: &str = "local.kube-node";
+
+/// The annotation of a PVC or StorageClass that, if `"true"`, has a deleted volume erased at once.
+pub const ERASE_ANNOTATION: &str = "kube-node/erase-on-delete";
 
 /// The local-path provisioner for a set of nodes.
 #[derive(Debug)]
@@ -105,19 +113,12 @@ impl LocalPathProvisioner {
         &self,
         claim: Arc<PersistentVolumeClaim>,
     ) -> Result<Option<LocalPathReconcileInput>> {
-        // A bound PVC can only grow.
         let volume_name = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_ref());
         if let Some(name) = volume_name
             && !name.is_empty()
         {
-            return Ok(match self.volumes.get(&Key::cluster(name)) {
-                Some(volume)
-                    if self.is_provisioned_here(&volume) && plan::needs_expansion(&claim, &volume) =>
-                {
-                    Some(LocalPathReconcileInput::Grown(claim, volume))
-                }
-                _ => None,
-            });
+            let volume = self.volumes.get(&Key::cluster(name));
+            return Ok(volume.and_then(|volume| self.observe_bound_claim(claim, volume)));
         }
 
         // The volume is a directory on one node, so it waits for the scheduler's choice.
@@ -144,7 +145,23 @@ impl LocalPathProvisioner {
         Ok(Some(LocalPathReconcileInput::Wanted { claim, class, host, folder }))
     }
 
-    /// Removes a released volume's directory. This is irreversible, so the PV and PVC are first read from the
+    fn observe_bound_claim(
+        &self,
+        claim: Arc<PersistentVolumeClaim>,
+        volume: Arc<PersistentVolume>,
+    ) -> Option<LocalPathReconcileInput> {
+        if !self.is_provisioned_here(&volume) {
+            None
+        } else if plan::needs_erase_annotation(&claim, &volume) {
+            Some(LocalPathReconcileInput::Annotated(claim, volume))
+        } else if plan::needs_expansion(&claim, &volume) {
+            Some(LocalPathReconcileInput::Grown(claim, volume))
+        } else {
+            None
+        }
+    }
+
+    /// Removes a released volume's directory. This may be irreversible, so the PV and PVC are first read from the
     /// API server: the PV may have been retained meanwhile, or a restored PVC may reference it again.
     async fn remove_released_volume(&self, name: &str) -> Result<Option<LocalPathReconcileInput>> {
         let client = self.informers.client();
@@ -165,10 +182,19 @@ impl LocalPathProvisioner {
         } else if !self.served.contains(node) && Api::<Node>::all(client).get_opt(node).await?.is_none() {
             // The data cannot be reached without its node, so only the PV goes.
             Ok(())
-        } else {
+        } else if self.is_erased_at_once(&volume) {
             self.directories.remove_from(node, name).await
+        } else {
+            self.directories.move_to_trash(node, name, &VolumeRecord::of(&volume)).await
         };
         Ok(Some(LocalPathReconcileInput::Released(Arc::new(volume), removed)))
+    }
+
+    fn is_erased_at_once(&self, volume: &PersistentVolume) -> bool {
+        let class = volume.spec.as_ref().and_then(|spec| spec.storage_class_name.as_deref());
+        let class = class.and_then(|name| self.classes.get(&Key::cluster(name)));
+        plan::asks_to_erase(&volume.metadata)
+            || class.is_some_and(|class| plan::asks_to_erase(&class.metadata))
     }
 
     /// Whether this provisioner created a PV, on a node that it is responsible for.

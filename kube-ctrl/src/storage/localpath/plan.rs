@@ -1,6 +1,8 @@
 //! Plans the PV and PVC writes of the local-path provisioner.
 
-use super::{DRIVER, LocalPathReconcileInput, PROVISIONER, ProvisionRequest};
+use super::{
+    DRIVER, ERASE_ANNOTATION, LocalPathReconcileInput, PROVISIONER, ProvisionRequest, VolumeLocation,
+};
 use crate::objects::metadata::annotation;
 use crate::objects::storage::{
     PROVISIONED_BY, SELECTED_NODE, claim_of, requested_class, requested_size, size,
@@ -114,6 +116,23 @@ pub(super) fn is_deleted_with_retained_data(volume: &PersistentVolume) -> bool {
     has_finalizer && is_deleting && phase(volume) != Some("Bound") && !is_released(volume)
 }
 
+pub(super) fn asks_to_erase(metadata: &ObjectMeta) -> bool {
+    annotation(metadata, ERASE_ANNOTATION) == Some("true")
+}
+
+/// Whether the PV does not yet have its PVC's choice about erasing, which must outlast the PVC. Anybody can name a PV
+/// in a PVC, so only the PV's own counts.
+pub(super) fn needs_erase_annotation(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> bool {
+    let is_own_claim = claim_of(volume).is_some_and(|own| own.uid == claim.metadata.uid);
+    is_own_claim && asks_to_erase(&claim.metadata) != asks_to_erase(&volume.metadata)
+}
+
+fn copy_erase_annotation(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Action {
+    let value = annotation(&claim.metadata, ERASE_ANNOTATION);
+    let body = json!({"metadata": {"uid": volume.metadata.uid, "annotations": {ERASE_ANNOTATION: value}}});
+    Patch { target: Target::of(volume), subresource: None, body }.into()
+}
+
 fn is_csi_volume(volume: &PersistentVolume) -> bool {
     volume.spec.as_ref().is_some_and(|spec| spec.csi.is_some())
 }
@@ -152,8 +171,14 @@ fn plan_actions(view: &LocalPathReconcileInput) -> Vec<Action> {
     match view {
         LocalPathReconcileInput::Wanted { claim, class, host, folder: Ok(path) } => {
             let message = format!("Successfully provisioned volume {}", volume_name(claim));
+            let location = VolumeLocation {
+                volume: volume_name(claim),
+                node: annotation(&claim.metadata, SELECTED_NODE).unwrap_or_default().to_owned(),
+                host: host.clone(),
+                path: path.clone(),
+            };
             vec![
-                Action::Ensure(build_volume(claim, class, host, path).into()),
+                Action::Ensure(build_volume(claim, class, &location).into()),
                 event(claim.as_ref(), Severity::Normal, "ProvisioningSucceeded", message),
             ]
         }
@@ -166,6 +191,7 @@ fn plan_actions(view: &LocalPathReconcileInput) -> Vec<Action> {
             vec![event(claim.as_ref(), Severity::Warning, "ProvisioningFailed", message), reschedule.into()]
         }
         LocalPathReconcileInput::Grown(claim, volume) => expand(claim, volume),
+        LocalPathReconcileInput::Annotated(claim, volume) => vec![copy_erase_annotation(claim, volume)],
         // A PV that is already terminating disappears when its last finalizer is removed.
         LocalPathReconcileInput::Released(volume, Ok(())) => {
             vec![remove_finalizer(volume), Delete::of(Target::of(volume.as_ref())).into()]
@@ -178,12 +204,12 @@ fn plan_actions(view: &LocalPathReconcileInput) -> Vec<Action> {
 }
 
 /// Builds a PV that is pre-bound to the PVC, with node affinity to its node.
-fn build_volume(
+pub(super) fn build_volume(
     claim: &PersistentVolumeClaim,
     class: &StorageClass,
-    host: &str,
-    path: &str,
+    location: &VolumeLocation,
 ) -> PersistentVolume {
+    let VolumeLocation { volume, node, host, path } = location;
     let requested = claim.spec.clone().unwrap_or_default();
     let mut capacity = requested.resources.and_then(|resources| resources.requests).unwrap_or_default();
     capacity.retain(|resource, _| resource == "storage");
@@ -202,16 +228,19 @@ fn build_volume(
         ..PersistentVolumeSpec::default()
     };
 
-    let mut annotations = BTreeMap::from([(PROVISIONED_BY.to_owned(), PROVISIONER.to_owned())]);
-    if let Some(node) = annotation(&claim.metadata, SELECTED_NODE) {
-        annotations.insert(NODE_ANNOTATION.to_owned(), node.to_owned());
+    let mut annotations = BTreeMap::from([
+        (PROVISIONED_BY.to_owned(), PROVISIONER.to_owned()),
+        (NODE_ANNOTATION.to_owned(), node.clone()),
+    ]);
+    if asks_to_erase(&claim.metadata) {
+        annotations.insert(ERASE_ANNOTATION.to_owned(), "true".to_owned());
     }
 
     if is_sized(class) {
         annotations.insert(FILE_ANNOTATION.to_owned(), path.to_owned());
         spec.csi = Some(CSIPersistentVolumeSource {
             driver: DRIVER.to_owned(),
-            volume_handle: volume_name(claim),
+            volume_handle: volume.clone(),
             fs_type: parameter(class, "fsType").cloned(),
             ..CSIPersistentVolumeSource::default()
         });
@@ -220,7 +249,7 @@ fn build_volume(
     }
 
     let metadata = ObjectMeta {
-        name: Some(volume_name(claim)),
+        name: Some(volume.clone()),
         annotations: Some(annotations),
         finalizers: Some(vec![FINALIZER.to_owned()]),
         ..ObjectMeta::default()

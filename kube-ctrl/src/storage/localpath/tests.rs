@@ -135,3 +135,43 @@ fn local_path_request_has_size_only_for_sized_class() {
     assert_eq!(request_for(json!({})).unwrap(), ProvisionRequest::new("n1", "pvc-u"));
     assert!(request_for(json!({"sized": "yes"})).is_err() && request_for(json!({"fsType": "xfs"})).is_err());
 }
+
+#[test]
+fn local_path_pv_follows_erase_annotation_of_its_own_pvc_only() {
+    let mut erasing = (*claim("1Gi", json!({}))).clone();
+    erasing.metadata.annotations = Some([(ERASE_ANNOTATION.to_owned(), "true".to_owned())].into());
+    let mut stranger = erasing.clone();
+    stranger.metadata.uid = Some("other".to_owned());
+
+    let mut volume = provisioned_volume();
+    assert!(!plan::needs_erase_annotation(&claim("1Gi", json!({})), &volume));
+    assert!(!plan::needs_erase_annotation(&stranger, &volume));
+    assert!(plan::needs_erase_annotation(&erasing, &volume));
+
+    volume.metadata.annotations = erasing.metadata.annotations;
+    let dropped = plan(&LocalPathReconcileInput::Annotated(claim("1Gi", json!({})), Arc::new(volume)));
+    let [Action::Patch(patch)] = &dropped.actions[..] else { panic!("{dropped:?}") };
+    assert_eq!(patch.body["metadata"]["annotations"], json!({ERASE_ANNOTATION: null}));
+}
+
+#[test]
+fn local_path_record_rebuilds_the_deleted_pv() {
+    let location = VolumeLocation {
+        volume: "pvc-u".to_owned(),
+        node: "n1".to_owned(),
+        host: "host-1".to_owned(),
+        path: "/v/pvc-u".to_owned(),
+    };
+    for parameters in [json!({}), json!({"sized": "true"}), json!({"sized": "true", "fsType": "xfs"})] {
+        let class = json!({"provisioner": PROVISIONER, "parameters": parameters, "mountOptions": ["noexec"]});
+        let class = serde_json::from_value(class).unwrap();
+        let deleted = plan::build_volume(&claim("1Gi", json!({})), &class, &location);
+
+        let stored = serde_json::to_value(VolumeRecord::of(&deleted)).unwrap();
+        let record: VolumeRecord = serde_json::from_value(stored).unwrap();
+        let mut claim = record.to_claim("pvc-u");
+        claim.metadata.uid = Some("u".to_owned());
+
+        assert_eq!(record.to_volume(&claim, &location), deleted);
+    }
+}

@@ -20,6 +20,8 @@ pub enum LocalPathReconcileInput {
     },
     /// A PVC requests more than its volume's capacity.
     Grown(Arc<PersistentVolumeClaim>, Arc<PersistentVolume>),
+    /// A PVC has set or dropped the annotation that erases its volume at once.
+    Annotated(Arc<PersistentVolumeClaim>, Arc<PersistentVolume>),
     /// A volume was released; its directory has been removed, or removing it failed.
     Released(Arc<PersistentVolume>, Result<(), String>),
     /// A PV was deleted, and its directory is retained.

@@ -6,7 +6,8 @@
 //!
 //! Disk signals have a separate loop, in `disk`, so that measuring disk usage never delays an eviction for memory
 //! or PIDs. `attribution` decides whether local PersistentVolumes cause the disk pressure, which evictions cannot
-//! relieve. `limits` checks the pods' own storage limits.
+//! relieve. `limits` checks the pods' own storage limits. `trash` erases deleted volumes, before a short disk has any
+//! other effect.
 
 mod attribution;
 mod disk;
@@ -18,6 +19,7 @@ mod stats_provider;
 #[cfg(test)]
 mod tests;
 mod thresholds;
+mod trash;
 
 use std::{sync::Arc, time::Duration};
 
@@ -62,6 +64,7 @@ use crate::{
 };
 
 pub(super) use stats_provider::{EvictionStatsProvider, HostStatsProvider};
+pub(super) use trash::TrashCollector;
 
 /// The capacity of the channel that carries eviction requests to the pod workers.
 pub(super) const QUEUE_CAPACITY: usize = 16;
@@ -104,6 +107,8 @@ pub(super) struct EvictionManager {
     pub(super) table: PodTable,
     pub(super) images: ImageReclaimer,
     pub(super) volumes: LocalVolumeTracker,
+    /// `None` on a node without local volumes.
+    pub(super) trash: Option<Box<TrashCollector>>,
     pub(super) ownership: PodOwnershipRecords,
     pub(super) requests: mpsc::Sender<EvictionRequest>,
     pub(super) pressures: watch::Sender<NodePressure>,
@@ -132,8 +137,17 @@ struct TerminatingPod {
 }
 
 impl EvictionManager {
-    /// Checks the eviction thresholds periodically. Never returns.
+    /// Checks the eviction thresholds and the trash periodically. Never returns.
     pub(super) async fn run(self) {
+        match &self.trash {
+            Some(trash) => {
+                Box::pin(futures::future::join(trash.run(), self.monitor_thresholds())).await;
+            }
+            None => self.monitor_thresholds().await,
+        }
+    }
+
+    async fn monitor_thresholds(&self) {
         if self.config.capacity.is_some() || self.config.files == PodFilesMode::Skip {
             // Eviction is disabled on a simulated node: a configured capacity does not describe this machine,
             // and a node that runs nothing uses no resources.
@@ -199,7 +213,7 @@ impl EvictionManager {
 
     /// Updates the node's pressure conditions, and returns the resource to reclaim.
     async fn check_thresholds(&self, state: &mut EvictionState) -> Option<StarvedResource> {
-        state.signals = self.stats.read_signals(state.group).await;
+        state.signals = self.read_signals(state.group).await;
         let (conditions, starved) = state.thresholds.evaluate(&self.config, &state.signals, self.clock.now());
         state.conditions = conditions;
         self.publish_conditions(state);
@@ -209,6 +223,22 @@ impl EvictionManager {
             starved.filesystem = starved.filesystem.with_layers_on_node_fs();
         }
         Some(starved)
+    }
+
+    /// Reads the signals, after erasing as many deleted volumes as a short disk needs. Those must cause neither an
+    /// eviction nor `DiskPressure`, which would keep new pods away for minutes.
+    async fn read_signals(&self, group: SignalGroup) -> SignalObservations {
+        let mut signals = self.stats.read_signals(group).await;
+        let (Some(collector), SignalGroup::Disk) = (&self.trash, group) else { return signals };
+
+        let mut has_freed = true;
+        while has_freed && !trash::thresholds_met(&self.config, &signals).is_empty() {
+            has_freed =
+                tokio::time::timeout(DISK_CLEANUP_TIMEOUT, collector.collect()).await.unwrap_or(false);
+            // The periodic collection may have freed space too.
+            signals = self.stats.read_signals(group).await;
+        }
+        signals
     }
 
     /// Publishes the conditions of one loop, and keeps those of the other.

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::Kubelet;
 use crate::{
     agent::{
-        eviction::{EvictionManager, EvictionRequest, HostStatsProvider},
+        eviction::{EvictionManager, EvictionRequest, HostStatsProvider, TrashCollector},
         graceful_shutdown::{ShutdownManager, ShutdownRequest},
         images::{ImageGcManager, ImageReclaimer},
     },
@@ -137,6 +137,11 @@ impl Kubelet {
         images: ImageReclaimer,
         requests: mpsc::Sender<EvictionRequest>,
     ) -> EvictionManager {
+        let trash = self.local.as_ref().map(|local| {
+            let config = Arc::clone(&self.config);
+            Box::new(TrashCollector::new(local.trash(), config, self.clock, context.events.clone()))
+        });
+
         EvictionManager {
             stats: Box::new(HostStatsProvider::new(context, self.table.clone())),
             runtime: Arc::clone(&self.runtime),
@@ -148,6 +153,7 @@ impl Kubelet {
             table: self.table.clone(),
             images,
             volumes: context.local_volumes.clone(),
+            trash,
             ownership: context.ownership.clone(),
             requests,
             pressures: node.pressures.clone(),

@@ -75,6 +75,7 @@ mod stream_limits;
 mod streaming;
 mod system_logs;
 mod trace;
+mod trash;
 mod upgrade;
 mod volumes;
 
@@ -286,7 +287,11 @@ impl KubeletServer {
             }
             KubeletRoute::Volume(name, request) => {
                 let Some(KubeletState { local: Some(local), .. }) = kubelet else { return not_found() };
-                volumes::handle(local, name, request).await
+                volumes::handle(local, name, request, self.clock.now()).await
+            }
+            KubeletRoute::Trash(request) => {
+                let Some(KubeletState { local: Some(local), .. }) = kubelet else { return not_found() };
+                trash::handle(local, request).await
             }
             KubeletRoute::PortForward(target, parameters) => {
                 forward::handle(self.runtime, &target, &parameters, parts, permit).await

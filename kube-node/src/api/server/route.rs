@@ -5,6 +5,7 @@ use kube_api_values::url;
 use kube_shared_telemetry::zpages::ZPage;
 
 use super::stats::StatsEndpoint;
+use super::trash::TrashRequest;
 use super::volumes::VolumeRequest;
 use crate::seam::ExecRequest;
 
@@ -27,6 +28,7 @@ pub(super) enum KubeletRoute {
     SystemLogs(String, Vec<(String, String)>),
     /// A local volume's name, and what to do with it.
     Volume(String, VolumeRequest),
+    Trash(TrashRequest),
 }
 
 /// The permission that a request needs: `verb` on any one of these Node subresources.
@@ -68,7 +70,10 @@ impl KubeletRoute {
             Self::SystemLogs(..) => ("get", &["log"]),
             Self::Volume(_, VolumeRequest::Inspect | VolumeRequest::Resolve(_)) => ("get", &["proxy"]),
             Self::Volume(_, VolumeRequest::Create(_)) => ("update", &["proxy"]),
-            Self::Volume(_, VolumeRequest::Delete) => ("delete", &["proxy"]),
+            Self::Volume(_, VolumeRequest::Delete(_)) => ("delete", &["proxy"]),
+            Self::Trash(TrashRequest::List) => ("get", &["proxy"]),
+            Self::Trash(TrashRequest::Restore(_)) => ("create", &["proxy"]),
+            Self::Trash(TrashRequest::Purge(_)) => ("delete", &["proxy"]),
         };
         RequiredNodePermission { verb, subresources }
     }
@@ -90,6 +95,13 @@ impl KubeletRoute {
             }
             (["volumes", name @ ..], &Method::GET | &Method::PUT | &Method::DELETE) => {
                 parse_names(name).map(|[name]| Self::Volume(name, VolumeRequest::new(method, parameters)))
+            }
+            (["trash"], &Method::GET) => Ok(Self::Trash(TrashRequest::List)),
+            (["trash", name @ .., "restore"], &Method::POST) => {
+                parse_names(name).map(|[name]| Self::Trash(TrashRequest::Restore(name)))
+            }
+            (["trash", name @ ..], &Method::DELETE) => {
+                parse_names(name).map(|[name]| Self::Trash(TrashRequest::Purge(name)))
             }
             (["containerLogs", target @ ..], &Method::GET) => {
                 Ok(Self::Logs(ContainerPathParams::parse(target)?, parameters))

@@ -4,7 +4,9 @@
 use std::path::{Path, PathBuf};
 
 use http::{Method, Response, StatusCode};
+use jiff::Timestamp;
 use serde::Serialize;
+use serde_json::Value;
 
 use super::{Body, json, text};
 use crate::{
@@ -16,7 +18,8 @@ use crate::{
 pub(super) enum VolumeRequest {
     /// Has the parameters `bytes`, `block` and `fsType`.
     Create(Vec<(String, String)>),
-    Delete,
+    /// Has the parameter `erase`, or `record` with the JSON to keep in the trash.
+    Delete(Vec<(String, String)>),
     Inspect,
     /// Has the path in the volume's PersistentVolume.
     Resolve(PathBuf),
@@ -26,7 +29,7 @@ impl VolumeRequest {
     pub(super) fn new(method: &Method, parameters: Vec<(String, String)>) -> Self {
         match *method {
             Method::PUT => Self::Create(parameters),
-            Method::DELETE => Self::Delete,
+            Method::DELETE => Self::Delete(parameters),
             _ => match parameters.into_iter().find(|(key, _)| key == "path") {
                 Some((_, path)) => Self::Resolve(path.into()),
                 None => Self::Inspect,
@@ -39,10 +42,11 @@ pub(super) async fn handle(
     local: &LocalVolumes,
     name: String,
     request: VolumeRequest,
+    now: Timestamp,
 ) -> Result<Response<Body>> {
     match request {
         VolumeRequest::Create(parameters) => create(local, name, parameters).await,
-        VolumeRequest::Delete => local.delete(&name).await.map(|()| text(StatusCode::OK, "")),
+        VolumeRequest::Delete(parameters) => delete(local, &name, parameters, now).await,
         VolumeRequest::Inspect => inspect(local, &name).await,
         VolumeRequest::Resolve(recorded) => Ok(resolve(local, &name, &recorded).await),
     }
@@ -86,6 +90,32 @@ async fn create(
     }
     local.create(&volume).await?;
     Ok(text(StatusCode::OK, &local.locate(&volume.name).await?.to_string_lossy()))
+}
+
+/// Moves a volume to the trash, unless the caller asks to erase it.
+async fn delete(
+    local: &LocalVolumes,
+    name: &str,
+    parameters: Vec<(String, String)>,
+    now: Timestamp,
+) -> Result<Response<Body>> {
+    let mut erase = false;
+    let mut record = Value::Null;
+    for (key, value) in parameters {
+        let invalid = || Error::Invalid(format!("invalid parameter {key}={value}"));
+        match key.as_str() {
+            "erase" => erase = value.parse().map_err(|_| invalid())?,
+            "record" => record = serde_json::from_str(&value).map_err(|_| invalid())?,
+            _ => return Err(invalid()),
+        }
+    }
+
+    if erase {
+        local.delete(name).await?;
+    } else {
+        local.move_to_trash(name, record, now).await?;
+    }
+    Ok(text(StatusCode::OK, ""))
 }
 
 /// The response to [`VolumeRequest::Inspect`].

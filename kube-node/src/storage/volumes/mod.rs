@@ -56,6 +56,7 @@ mod tests;
 mod tmpfs_budget;
 mod token;
 mod tracker;
+mod trash;
 mod trust_bundle;
 mod usage;
 mod userns;
@@ -75,6 +76,8 @@ pub(crate) use plugins::StoragePlugins;
 pub(crate) use propagation::propagation_warning;
 pub use provisioned::LocalVolumes;
 pub(crate) use tracker::{LocalVolumeTracker, StoppedVolume, TrackedVolume, VolumeShortage, capacity_bytes};
+pub use trash::TrashedVolume;
+pub(crate) use trash::{EraseCause, ErasedVolume, Trash};
 pub(crate) use usage::{
     csi_volume_stats, ephemeral_volume_paths, is_ephemeral_storage, measured_volume_paths,
 };

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use kube_node_host::safe_dir::SafeDir;
 
 use super::manager::io;
-use super::{VolumeGuard, local};
+use super::{VolumeGuard, local, trash};
 use crate::{
     Error, Result,
     host::{blocking::blocking, files::create_kubelet_dir},
@@ -100,13 +100,15 @@ impl VolumeFolders {
 
     /// Like [`remove`](Self::remove) for a name from an API object, which may be that of a user's directory.
     pub(super) async fn remove_if_volume(&self, name: &str) -> Result<()> {
-        let path = self.locate(name).await?;
-        if !Self::is_volume(&path).await? {
-            let message = format!("{} was not created as a volume: delete it by hand", path.display());
-            return Err(Error::Conflict(message));
-        }
-
+        Self::check_is_volume(&self.locate(name).await?).await?;
         self.remove(name).await
+    }
+
+    pub(super) async fn check_is_volume(path: &Path) -> Result<()> {
+        if Self::is_volume(path).await? {
+            return Ok(());
+        }
+        Err(Error::Conflict(format!("{} was not created as a volume: delete it by hand", path.display())))
     }
 
     /// Fails if the guard keeps a volume from being deleted.
@@ -128,15 +130,23 @@ impl VolumeFolders {
         }
         let path = self.locate(name).await?;
         let dir = self.dir.clone();
-        let record = record_path(&path);
         blocking(move || {
             if path.symlink_metadata().is_ok() {
                 return Ok(());
             }
-            create_kubelet_dir(&dir).map_err(io("create", &record))?;
-            std::fs::write(&record, "").map_err(io("create", &record))
+            create_kubelet_dir(&dir).map_err(io("create", &dir))?;
+            Self::mark_as_volume(&path)
         })
         .await
+    }
+
+    /// Makes [`is_volume`](Self::is_volume) true of a path. Blocks.
+    pub(super) fn mark_as_volume(path: &Path) -> Result<()> {
+        if is_generated(&path.file_name().unwrap_or_default().to_string_lossy()) {
+            return Ok(());
+        }
+        let record = record_path(path);
+        std::fs::write(&record, "").map_err(io("create", &record))
     }
 
     /// Returns whether an entry was created here, or has a name that provisioners generate.
@@ -155,7 +165,7 @@ impl VolumeFolders {
         let is_single_component =
             matches!(parts.next(), Some(Component::Normal(part)) if part == name) && parts.next().is_none();
         // Names that start with a dot are reserved for volumes that are still being created.
-        if !is_single_component || name.starts_with('.') {
+        if !is_single_component || name.starts_with('.') || name == trash::RESERVED_NAME {
             return Err(Error::Invalid(format!("{name:?} is not a valid volume name")));
         }
         Ok(self.dir.join(name))

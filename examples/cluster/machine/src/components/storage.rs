@@ -18,6 +18,7 @@ use kube_ctrl::ControllerManager;
 use kube_ctrl::internal::with_built_in;
 use kube_ctrl::localpath::{
     DRIVER, LocalPathProvisioner, MemoryFolders, PROVISIONER, ProvisionRequest, VolumeDirectories,
+    VolumeRecord,
 };
 use kube_node::LocalVolumes;
 use serde_json::json;
@@ -60,7 +61,7 @@ pub(super) async fn ensure_storage_classes(admin: &Client) -> Result<(), Failure
 
     // `local-path` becomes the default class only if the cluster has none.
     let is_default = !objects::has_default(&existing, volumes::DEFAULT);
-    objects::ensure(&classes, volumes::class(is_default)).await?;
+    objects::ensure(&classes, json!(volumes::local_path_class(is_default))).await?;
 
     // Add `allowedTopologies` to StorageClasses from earlier releases, which lack it.
     for class in &existing {
@@ -80,10 +81,9 @@ pub(super) async fn ensure_storage_classes(admin: &Client) -> Result<(), Failure
     })?;
     objects::ensure(&objects::all::<CSIDriver>(admin), driver).await?;
 
-    let mut sized = volumes::class(false);
-    sized["metadata"] = json!({"name": "local-sized"});
-    sized["parameters"] = json!({"sized": "true"});
-    objects::ensure(&classes, sized).await
+    let mut sized = volumes::class("local-sized");
+    sized.parameters = Some([("sized".to_owned(), "true".to_owned())].into());
+    objects::ensure(&classes, json!(sized)).await
 }
 
 /// Adds the provisioners for this machine's node and its simulated nodes.
@@ -150,6 +150,11 @@ impl VolumeDirectories for KubeletVolumeClient {
     }
 
     async fn remove_from(&self, node: &str, volume: &str) -> Result<(), String> {
-        self.call("DELETE", node, volume).await.map(drop)
+        self.call("DELETE", node, &format!("{volume}?erase=true")).await.map(drop)
+    }
+
+    async fn move_to_trash(&self, node: &str, volume: &str, record: &VolumeRecord) -> Result<(), String> {
+        let record = kube_api_values::url::escape(&json!(record).to_string());
+        self.call("DELETE", node, &format!("{volume}?record={record}")).await.map(drop)
     }
 }

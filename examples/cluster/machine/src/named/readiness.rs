@@ -28,8 +28,9 @@ pub(super) async fn initialize(
     }
 
     if spec.standard_storage_class && spec.first_machine()?.settings().has(BuiltinComponent::LocalStorage) {
-        let mut class = volumes::class(false);
-        class["metadata"]["name"] = "standard".into();
+        let mut class = volumes::local_path_class(false);
+        class.metadata.name = Some("standard".to_owned());
+        let class = serde_json::to_value(class)?;
         let classes = objects::all::<StorageClass>(client);
         retry(|| objects::ensure(&classes, class.clone())).await?;
     }

@@ -91,6 +91,7 @@ impl EvictionFixture {
             stages: PodTerminationTracker::default(),
             config: Arc::new(Config { root_dir: root.path().to_owned(), ..Config::default() }),
             volumes: LocalVolumeTracker::new(root.path()),
+            trash: None,
             ownership: PodOwnershipRecords::default(),
             clock,
             events,

@@ -1,5 +1,6 @@
 //! The built-in storage driver for node-local volumes.
 
+mod deletion;
 mod image;
 mod plugin;
 #[cfg(test)]
@@ -31,6 +32,8 @@ const DIRECTORY_CAPACITY: u64 = 0;
 ///
 /// [`create`](VolumeProvisioner::create) creates an image, unless the size is 0 or the parameter `sized` is
 /// `false`. Staging never recreates a missing volume, and an existing volume is never formatted.
+///
+/// [`delete`](VolumeProvisioner::delete) erases a volume, while [`move_to_trash`](Self::move_to_trash) can be undone.
 ///
 /// # Example
 /// ```
@@ -246,6 +249,7 @@ impl VolumeProvisioner for LocalVolumes {
             return Ok(DIRECTORY_CAPACITY);
         };
 
+        self.make_room(self.path(name)?, bytes).await?;
         self.folders.record(name).await?;
         let fs_type = if volume.block { None } else { Some(volume.fs_type.as_str()) };
         if let Err(error) = image::create(self.path(name)?, bytes, fs_type).await {
@@ -258,14 +262,9 @@ impl VolumeProvisioner for LocalVolumes {
 
     async fn delete(&self, name: &str) -> Result<()> {
         let _guard = self.locks.lock(&name.to_owned()).await;
-        self.folders.release(name).await?;
-        match self.find(name).await {
-            Ok(LocalVolumeBacking::Image(path, _)) if !image::loop_devices(&path).await?.is_empty() => {
-                Err(Error::Conflict(format!("volume {name:?} is still staged")))
-            }
-            Ok(_) => self.folders.remove_if_volume(name).await,
-            Err(error) if error.is_not_found() => Ok(()),
-            Err(error) => Err(error),
+        match self.find_deletable(name).await? {
+            Some(_) => self.folders.remove(name).await,
+            None => Ok(()),
         }
     }
 

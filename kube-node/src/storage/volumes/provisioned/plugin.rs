@@ -119,6 +119,7 @@ impl StoragePlugin for LocalVolumes {
             return Ok(());
         };
         let mounted = if is_device(&request.path) { None } else { Some(request.path.as_path()) };
+        self.make_room(path.clone(), request.bytes.saturating_sub(current_size)).await?;
         image::grow(&path, current_size, request.bytes, mounted).await
     }
 
