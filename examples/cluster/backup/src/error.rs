@@ -34,6 +34,23 @@ pub enum Error {
     /// The S3 bucket is unreachable or rejected the request.
     #[error("S3: {0}")]
     Bucket(String),
+    /// A request to the API server failed.
+    #[error(transparent)]
+    Api(#[from] kube::Error),
+    /// A node's kubelet is unreachable or rejected a request.
+    #[error("node {node}: {message}")]
+    #[non_exhaustive]
+    Kubelet {
+        /// The node's name.
+        node: String,
+        /// The HTTP status code, if there was a response.
+        code: Option<u16>,
+        /// The cause.
+        message: String,
+    },
+    /// The state of the cluster rules out a restore, and nothing was changed.
+    #[error("{0}")]
+    Conflict(String),
 }
 
 impl Error {

@@ -10,6 +10,7 @@
 //! - [`Restore`] unpacks and verifies a backup in a staging directory before it replaces the existing data.
 //! - [`BackupFileName`] is the file name of a backup in a directory or bucket. [`Schedule`] decides when a backup is
 //!   due and which backups have expired.
+//! - [`ClusterTrash`] lists, restores and purges the deleted volumes that the nodes keep.
 //! - `Bucket` (feature `s3`) copies backups to and from S3.
 //!
 //! ```no_run
@@ -37,6 +38,7 @@ mod settings_files;
 mod staging_dir;
 #[cfg(test)]
 mod tests;
+mod trash;
 mod write;
 
 pub use encryption::Recipient;
@@ -46,6 +48,7 @@ pub use restore::{Restore, RestoreConfig};
 #[cfg(any(feature = "s3", test))]
 pub use s3::Bucket;
 pub use schedule::{BackupFileName, BackupReason, Schedule};
+pub use trash::{ClusterTrash, DeletedVolume, TrashListing};
 pub use write::Backup;
 
 /// Items for this project's other crates. They are not API, and may change in any release.

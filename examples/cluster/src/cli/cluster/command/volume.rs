@@ -1,5 +1,7 @@
 //! The `cluster volume` subcommands.
 
+mod trash;
+
 use clap::{Args, Subcommand};
 use kube_cluster_compose::Failure;
 use kube_cluster_machine::admin::{ClusterAdminAccess, VolumeInfo};
@@ -11,9 +13,22 @@ use super::token::AdminFlags;
 #[derive(Subcommand, Debug)]
 pub(super) enum VolumeCommand {
     /// List the PersistentVolumes, and where their data is.
-    List(AdminFlags),
+    List(ListFlags),
+    /// Bring back a deleted volume, with its claim.
+    Restore(trash::RestoreFlags),
+    /// Erase deleted volumes now, instead of after three days.
+    Purge(trash::PurgeFlags),
     /// Point local volumes at a copy of their data that you have put on a node. Copies and deletes no data.
     Move(MoveFlags),
+}
+
+#[derive(Args, Debug)]
+pub(super) struct ListFlags {
+    /// List the deleted volumes that can be restored instead.
+    #[arg(long)]
+    deleted: bool,
+    #[command(flatten)]
+    admin: AdminFlags,
 }
 
 #[derive(Args, Debug)]
@@ -40,7 +55,10 @@ pub(super) struct MoveFlags {
 impl VolumeCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let output = match self {
-            Self::List(admin) => {
+            Self::List(ListFlags { deleted: true, admin }) => return trash::list(&admin.into()).await,
+            Self::Restore(flags) => return flags.run().await,
+            Self::Purge(flags) => return flags.run().await,
+            Self::List(ListFlags { deleted: false, admin }) => {
                 let volumes = ClusterAdminAccess::from(admin).volumes().await?;
                 VolumeInfo::table(&volumes)
             }

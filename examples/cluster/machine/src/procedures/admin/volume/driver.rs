@@ -6,6 +6,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use kube::api::{DynamicObject, ListParams, ObjectMeta, Patch, PatchParams, PostParams};
 use kube::{Api, Client, ResourceExt};
+use kube_cluster_backup::ClusterTrash;
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::failure::Error;
 use serde_json::{Value, json};
@@ -49,6 +50,14 @@ impl ClusterAdminAccess {
             volume.location.push_str(" (repeat the unfinished `cluster volume move`)");
         }
         Ok(volumes)
+    }
+
+    /// Returns the deleted volumes that the nodes keep.
+    ///
+    /// # Errors
+    /// Fails if the kubeconfig is unusable.
+    pub async fn trash(&self) -> Result<ClusterTrash, Error> {
+        Ok(ClusterTrash::new(self.client().await?))
     }
 }
 
