@@ -233,8 +233,9 @@ impl EvictionManager {
 
         let mut has_freed = true;
         while has_freed && !trash::thresholds_met(&self.config, &signals).is_empty() {
-            has_freed =
-                tokio::time::timeout(DISK_CLEANUP_TIMEOUT, collector.collect()).await.unwrap_or(false);
+            has_freed = tokio::time::timeout(DISK_CLEANUP_TIMEOUT.unsigned_abs(), collector.collect())
+                .await
+                .unwrap_or(false);
             // The periodic collection may have freed space too.
             signals = self.stats.read_signals(group).await;
         }

@@ -154,7 +154,8 @@ impl VolumeDirectories for KubeletVolumeClient {
     }
 
     async fn move_to_trash(&self, node: &str, volume: &str, record: &VolumeRecord) -> Result<(), String> {
-        let record = kube_api_values::url::escape(&json!(record).to_string());
-        self.call("DELETE", node, &format!("{volume}?record={record}")).await.map(drop)
+        let record = json!(record).to_string();
+        let path = format!("{volume}?record={}", kube_api_values::url::escape(&record));
+        self.call("DELETE", node, &path).await.map(drop)
     }
 }
