@@ -6,7 +6,8 @@ use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
 use kube_ctrl::localpath::{
-    LocalPathProvisioner, MemoryFolders, PROVISIONER, ProvisionRequest, VolumeDirectories,
+    LocalPathProvisioner, MemoryFolders, PROVISIONER, ProvisionRequest, RANCHER_PROVISIONER,
+    VolumeDirectories,
 };
 use kube_ctrl::{Config, ControllerManager};
 use serde_json::{Value, json};
@@ -111,6 +112,40 @@ async fn local_path_volume_is_provisioned_expanded_and_deleted() {
     claims.delete("data", &DeleteParams::default()).await.unwrap();
     cluster.wait_until("gone", || async { volume_phase(&cluster, &name).await == "gone" }).await;
     assert_eq!(volume_dirs.volumes(), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn local_path_serves_rancher_class_only_on_request() {
+    let cluster = TestCluster::start(ApiServerVariant::Real, &STORAGE).await;
+    let (volume_dirs, stop) = start_provisioner(&cluster).await;
+    let classes: Api<StorageClass> = Api::all(cluster.client.clone());
+    for (name, mode) in [("delayed", "WaitForFirstConsumer"), ("immediate", "Immediate")] {
+        let class = json!({"metadata": {"name": name}, "provisioner": RANCHER_PROVISIONER, "volumeBindingMode": mode});
+        classes.create(&PostParams::default(), &from(class)).await.unwrap();
+        cluster.create::<PersistentVolumeClaim>(claim(name, name)).await;
+    }
+    select_node(&cluster, "delayed").await;
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!(volume_dirs.volumes(), [""; 0]);
+
+    let dirs = volume_dirs.clone();
+    let config = Config { controllers: Vec::new(), clock: cluster.clock, ..Config::default() };
+    let manager = ControllerManager::new(cluster.client.clone(), config).with(move |informers| {
+        LocalPathProvisioner::new(informers, ["node-1".to_owned()], dirs).with_rancher_classes()
+    });
+    tokio::spawn(manager.run(stop));
+
+    cluster.wait_until("bound", || async { phase(&cluster, "delayed").await == "Bound" }).await;
+    let refusal = "StorageClass \"immediate\" needs volumeBindingMode: WaitForFirstConsumer";
+    cluster
+        .wait_until("refused", || async {
+            cluster.events().await.iter().any(|event| event.ends_with(refusal))
+        })
+        .await;
+
+    // The PV is marked as ours, or nobody would delete it.
+    cluster.api::<PersistentVolumeClaim>().delete("delayed", &DeleteParams::default()).await.unwrap();
+    cluster.wait_until("deleted", || async { volume_dirs.volumes().is_empty() }).await;
 }
 
 #[tokio::test(start_paused = true)]

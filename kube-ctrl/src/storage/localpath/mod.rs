@@ -32,6 +32,7 @@ mod tests;
 mod view;
 
 pub use directories::{MemoryFolders, ProvisionRequest, VolumeDirectories};
+pub(crate) use plan::needs_delayed_binding;
 pub use record::{VolumeLocation, VolumeRecord};
 
 use crate::error::{Error, Result};
@@ -51,6 +52,9 @@ use view::LocalPathReconcileInput;
 /// The provisioner name for StorageClasses.
 pub const PROVISIONER: &str = "kube-node/local-path";
 
+/// The name of Rancher's local-path-provisioner, which kind and k3s install.
+pub const RANCHER_PROVISIONER: &str = "rancher.io/local-path";
+
 /// The CSI driver of volumes with an enforced size, which `kube_node::LocalVolumes` implements.
 pub const DRIVER: &str = "local.kube-node";
 
@@ -69,6 +73,7 @@ pub struct LocalPathProvisioner {
     /// A node label. Volumes are also provisioned on nodes that have this label, in addition to the nodes
     /// named in `served`.
     label: Option<String>,
+    serves_rancher_classes: bool,
     directories: Arc<dyn VolumeDirectories>,
 }
 
@@ -87,6 +92,7 @@ impl LocalPathProvisioner {
             nodes: informers.get(),
             served: nodes.into_iter().collect(),
             label: None,
+            serves_rancher_classes: false,
             directories,
         }
     }
@@ -96,6 +102,13 @@ impl LocalPathProvisioner {
     #[must_use]
     pub fn with_labelled_nodes(self, label: impl Into<String>) -> Self {
         Self { label: Some(label.into()), ..self }
+    }
+
+    /// Also provisions volumes for StorageClasses of [`RANCHER_PROVISIONER`], which must then not run in the cluster.
+    /// Their PVs are those of [`PROVISIONER`]. Unknown parameters of such a class are ignored, with an Event.
+    #[must_use]
+    pub fn with_rancher_classes(self) -> Self {
+        Self { serves_rancher_classes: true, ..self }
     }
 
     fn serves(&self, node: &str) -> bool {
@@ -121,14 +134,21 @@ impl LocalPathProvisioner {
             return Ok(volume.and_then(|volume| self.observe_bound_claim(claim, volume)));
         }
 
-        // The volume is a directory on one node, so it waits for the scheduler's choice.
-        let Some(node) = annotation(&claim.metadata, SELECTED_NODE) else { return Ok(None) };
-        let is_requested =
-            PROVISIONER_ANNOTATIONS.iter().any(|key| annotation(&claim.metadata, key) == Some(PROVISIONER));
-        if !is_requested || !self.serves(node) || claim.metadata.deletion_timestamp.is_some() {
+        let is_rancher_claim = self.serves_rancher_classes && requests(&claim, RANCHER_PROVISIONER);
+        let is_requested = is_rancher_claim || requests(&claim, PROVISIONER);
+        if !is_requested || claim.metadata.deletion_timestamp.is_some() {
             return Ok(None);
         }
-        if self.volumes.get(&Key::cluster(plan::volume_name(&claim))).is_some() {
+
+        // The volume is a directory on one node, so it waits for the scheduler's choice.
+        let Some(node) = annotation(&claim.metadata, SELECTED_NODE) else {
+            // The binder reports this mistake for our own name, but cannot know who serves Rancher's.
+            if is_rancher_claim && self.binds_immediately(&claim) {
+                return Ok(Some(LocalPathReconcileInput::Immediate(claim)));
+            }
+            return Ok(None);
+        };
+        if !self.serves(node) || self.volumes.get(&Key::cluster(plan::volume_name(&claim))).is_some() {
             return Ok(None);
         }
 
@@ -143,6 +163,11 @@ impl LocalPathProvisioner {
             Err(unsupported) => Err(unsupported.to_string()),
         };
         Ok(Some(LocalPathReconcileInput::Wanted { claim, class, host, folder }))
+    }
+
+    fn binds_immediately(&self, claim: &PersistentVolumeClaim) -> bool {
+        let class = storage::requested_class(claim).and_then(|name| self.classes.get(&Key::cluster(name)));
+        class.is_some_and(|class| class.volume_binding_mode.as_deref() != Some("WaitForFirstConsumer"))
     }
 
     fn observe_bound_claim(
@@ -203,6 +228,11 @@ impl LocalPathProvisioner {
         annotation(&volume.metadata, PROVISIONED_BY) == Some(PROVISIONER)
             && node.is_some_and(|node| self.serves(node))
     }
+}
+
+/// Whether the binder has handed the PVC to `provisioner`.
+fn requests(claim: &PersistentVolumeClaim, provisioner: &str) -> bool {
+    PROVISIONER_ANNOTATIONS.iter().any(|key| annotation(&claim.metadata, key) == Some(provisioner))
 }
 
 fn not_cached(kind: &str, name: &str) -> Error {

@@ -1,7 +1,8 @@
 //! Plans the PV and PVC writes of the local-path provisioner.
 
 use super::{
-    DRIVER, ERASE_ANNOTATION, LocalPathReconcileInput, PROVISIONER, ProvisionRequest, VolumeLocation,
+    DRIVER, ERASE_ANNOTATION, LocalPathReconcileInput, PROVISIONER, ProvisionRequest, RANCHER_PROVISIONER,
+    VolumeLocation,
 };
 use crate::objects::metadata::annotation;
 use crate::objects::storage::{
@@ -55,6 +56,14 @@ fn is_sized(class: &StorageClass) -> bool {
     parameter(class, "sized").is_some_and(|sized| sized == "true")
 }
 
+fn unsupported_parameters(class: &StorageClass) -> impl Iterator<Item = (&String, &String)> {
+    class.parameters.iter().flatten().filter(move |(key, value)| match key.as_str() {
+        "sized" => !matches!(value.as_str(), "true" | "false"),
+        "fsType" => !is_sized(class),
+        _ => true,
+    })
+}
+
 /// Builds the provisioning request for a PVC.
 pub(super) fn provision_request(
     claim: &PersistentVolumeClaim,
@@ -64,15 +73,11 @@ pub(super) fn provision_request(
     let spec = claim.spec.clone().unwrap_or_default();
     let block = spec.volume_mode.as_deref() == Some("Block");
 
-    for (key, value) in class.parameters.iter().flatten() {
-        let is_supported = match key.as_str() {
-            "sized" => value == "true" || value == "false",
-            "fsType" => is_sized(class),
-            _ => false,
-        };
-        if !is_supported {
-            return Err(UnsupportedClaim::Parameter { key: key.clone(), value: value.clone() });
-        }
+    // Rancher's parameters only choose the directory's path, and its provisioner ignores any others.
+    if class.provisioner != RANCHER_PROVISIONER
+        && let Some((key, value)) = unsupported_parameters(class).next()
+    {
+        return Err(UnsupportedClaim::Parameter { key: key.clone(), value: value.clone() });
     }
     if block && !is_sized(class) {
         return Err(UnsupportedClaim::BlockVolume);
@@ -89,7 +94,7 @@ pub(super) fn provision_request(
     if is_sized(class) {
         request.bytes = Some(u64::try_from(requested_size(claim).value()).unwrap_or(u64::MAX));
     }
-    if !block {
+    if !block && is_sized(class) {
         request.fs_type = parameter(class, "fsType").cloned().unwrap_or_default();
     }
     Ok(request)
@@ -158,6 +163,14 @@ fn event<K: TypedResource>(about: &K, severity: Severity, reason: &'static str, 
     EventToRecord { about: reference(about), severity, reason, message }.into()
 }
 
+/// Returns the message for a PVC whose class does not wait for its first pod.
+pub(crate) fn needs_delayed_binding(provisioner: &str, class: &str) -> String {
+    format!(
+        "{provisioner} creates a volume on the node of the claim's first pod, so StorageClass {class:?} needs \
+         volumeBindingMode: WaitForFirstConsumer"
+    )
+}
+
 pub(super) fn plan(view: &LocalPathReconcileInput) -> Plan {
     let plan = Plan::of(plan_actions(view));
     if matches!(view, LocalPathReconcileInput::Released(_, Err(_))) {
@@ -177,10 +190,23 @@ fn plan_actions(view: &LocalPathReconcileInput) -> Vec<Action> {
                 host: host.clone(),
                 path: path.clone(),
             };
-            vec![
+            let mut actions = vec![
                 Action::Ensure(build_volume(claim, class, &location).into()),
                 event(claim.as_ref(), Severity::Normal, "ProvisioningSucceeded", message),
-            ]
+            ];
+
+            let ignored: Vec<&str> = unsupported_parameters(class).map(|(key, _)| key.as_str()).collect();
+            if !ignored.is_empty() {
+                let message =
+                    format!("the volume is at {path}, whatever the class says in {}", ignored.join(", "));
+                actions.push(event(claim.as_ref(), Severity::Warning, "ParametersIgnored", message));
+            }
+            actions
+        }
+        LocalPathReconcileInput::Immediate(claim) => {
+            let message =
+                needs_delayed_binding(RANCHER_PROVISIONER, requested_class(claim).unwrap_or_default());
+            vec![event(claim.as_ref(), Severity::Warning, "ProvisioningFailed", message)]
         }
         LocalPathReconcileInput::Wanted { claim, class, folder: Err(why), .. } => {
             let class = class.metadata.name.as_deref().unwrap_or_default();

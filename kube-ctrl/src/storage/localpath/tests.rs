@@ -137,6 +137,23 @@ fn local_path_request_has_size_only_for_sized_class() {
 }
 
 #[test]
+fn local_path_names_the_ignored_parameters_of_a_rancher_class() {
+    let parameters = json!({"nodePath": "/data", "pathPattern": "{{ .PVC.Name }}"});
+    let class = json!({"provisioner": RANCHER_PROVISIONER, "parameters": parameters});
+    let class: Arc<StorageClass> = Arc::new(serde_json::from_value(class).unwrap());
+    let claim = claim("1Gi", json!({}));
+    assert_eq!(provision_request(&claim, &class, "n1").unwrap(), ProvisionRequest::new("n1", "pvc-u"));
+
+    let folder = Ok("/v/pvc-u".to_owned());
+    let plan = plan(&LocalPathReconcileInput::Wanted { claim, class, host: "host-1".into(), folder });
+    let [Action::Ensure(_), _, Action::Event(warning)] = &plan.actions[..] else { panic!("{plan:?}") };
+    assert_eq!(
+        warning.message,
+        "the volume is at /v/pvc-u, whatever the class says in nodePath, pathPattern"
+    );
+}
+
+#[test]
 fn local_path_pv_follows_erase_annotation_of_its_own_pvc_only() {
     let mut erasing = (*claim("1Gi", json!({}))).clone();
     erasing.metadata.annotations = Some([(ERASE_ANNOTATION.to_owned(), "true".to_owned())].into());

@@ -18,6 +18,8 @@ pub enum LocalPathReconcileInput {
         /// The directory's path, or the error.
         folder: Result<String, String>,
     },
+    /// A PVC's class does not wait for a pod, so no node will be selected for it.
+    Immediate(Arc<PersistentVolumeClaim>),
     /// A PVC requests more than its volume's capacity.
     Grown(Arc<PersistentVolumeClaim>, Arc<PersistentVolume>),
     /// A PVC has set or dropped the annotation that erases its volume at once.

@@ -162,10 +162,7 @@ fn provision(claim: &PersistentVolumeClaim, name: &str, class: Option<&StorageCl
 
     let has_node = annotation(&claim.metadata, SELECTED_NODE).is_some();
     if provisioner == crate::storage::localpath::PROVISIONER && !has_node {
-        let message = format!(
-            "{provisioner} creates a volume on the node of the claim's first pod, so StorageClass {name:?} needs \
-             volumeBindingMode: WaitForFirstConsumer"
-        );
+        let message = crate::storage::localpath::needs_delayed_binding(provisioner, name);
         actions.push(provisioning_failed(claim, message));
     } else {
         let message = format!(

@@ -20,6 +20,7 @@ use kube_ctrl::localpath::{
     DRIVER, LocalPathProvisioner, MemoryFolders, PROVISIONER, ProvisionRequest, VolumeDirectories,
     VolumeRecord,
 };
+use kube_ctrl::runner::Informers;
 use kube_node::LocalVolumes;
 use serde_json::json;
 
@@ -98,19 +99,31 @@ pub(super) fn with_local_provisioners(spec: &StorageSpec, manager: ControllerMan
     let node_name = spec.node.name.clone();
     let simulated_nodes: Vec<String> = (0..spec.simulated_nodes).map(|n| format!("fake-{n}")).collect();
 
-    let manager = with_built_in(manager, rbac::PROVISIONER, move |informers| {
+    let manager = with_provisioner(spec, manager, move |informers| {
         LocalPathProvisioner::new(informers, [node_name], dirs)
     });
-    with_built_in(manager, rbac::PROVISIONER, move |informers| {
+    with_provisioner(spec, manager, move |informers| {
         LocalPathProvisioner::new(informers, simulated_nodes, simulated)
     })
 }
 
 /// Adds the provisioner for all worker nodes.
-pub(super) fn with_worker_provisioner(manager: ControllerManager) -> ControllerManager {
-    with_built_in(manager, rbac::PROVISIONER, |informers| {
+pub(super) fn with_worker_provisioner(spec: &StorageSpec, manager: ControllerManager) -> ControllerManager {
+    with_provisioner(spec, manager, |informers| {
         LocalPathProvisioner::new(informers, [], Arc::new(KubeletVolumeClient(informers.client())))
             .with_labelled_nodes(volumes::WORKER)
+    })
+}
+
+fn with_provisioner(
+    spec: &StorageSpec,
+    manager: ControllerManager,
+    build: impl FnOnce(&Arc<Informers>) -> LocalPathProvisioner + Send + Sync + 'static,
+) -> ControllerManager {
+    let serves_rancher_classes = spec.serves_rancher_classes;
+    with_built_in(manager, rbac::PROVISIONER, move |informers| {
+        let provisioner = build(informers);
+        if serves_rancher_classes { provisioner.with_rancher_classes() } else { provisioner }
     })
 }
 

@@ -75,6 +75,8 @@ pub struct MachineConfig {
     pub max_grace_period: Duration,
     /// Custom backends and customizations.
     pub backends: CustomBackends,
+    /// Whether the built-in provisioner stands in for Rancher's, as in a cluster that is configured like kind's.
+    pub(crate) serves_rancher_classes: bool,
 }
 
 impl MachineConfig {
@@ -94,6 +96,7 @@ impl MachineConfig {
             maintenance: MaintenanceConfig::default(),
             max_grace_period: Self::DEFAULT_MAX_GRACE_PERIOD,
             backends: CustomBackends::default(),
+            serves_rancher_classes: false,
         }
     }
 

@@ -176,6 +176,7 @@ impl ClusterSpec {
         config.node.runtime = Some(RuntimeChoice::Embedded);
         config.node.cni.cni = self.cni.then_some(true);
         config.roles = self.components.clone();
+        config.serves_rancher_classes = self.standard_storage_class;
 
         if node.role() == NodeRole::Worker {
             config.roles = config.roles.for_worker();

@@ -51,7 +51,8 @@ pub struct ClusterSpec {
     pub host_ports: HostPorts,
     /// The name of the cluster's entries in a kubeconfig. Default: a context with the cluster's name.
     pub context: Option<String>,
-    /// Whether to add kind's StorageClass `standard`, which is like `local-path`.
+    /// Whether to add kind's StorageClass `standard`, which is like `local-path`, and to serve the classes of kind's
+    /// provisioner `rancher.io/local-path`.
     pub standard_storage_class: bool,
     /// Earlier releases accepted a mount for kind's volumes that the node may not be able to write.
     #[serde(default)]

@@ -168,6 +168,7 @@ impl JoinRecord {
             maintenance,
             max_grace_period,
             backends,
+            serves_rancher_classes: machine.serves_rancher_classes,
         }
     }
 

@@ -254,7 +254,7 @@ pub(crate) fn with_cluster_controllers(
     manager = with_built_in(manager, bootstrap::rbac::APPROVER, approver);
 
     if spec.storage.is_enabled {
-        manager = storage::with_worker_provisioner(manager);
+        manager = storage::with_worker_provisioner(&spec.storage, manager);
     }
     manager
 }

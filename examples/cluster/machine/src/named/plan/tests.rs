@@ -26,6 +26,17 @@ fn machines(spec: &ClusterSpec) -> Vec<MachineConfig> {
 }
 
 #[test]
+fn named_cluster_serves_rancher_classes_only_in_place_of_kind() {
+    for standard_storage_class in [false, true] {
+        let spec = ClusterSpec { standard_storage_class, ..ClusterSpec::new(2, 0) };
+        for machine in machines(&spec) {
+            let joined = crate::state::joined::JoinRecord::example().apply(machine);
+            assert_eq!(joined.serves_rancher_classes, standard_storage_class);
+        }
+    }
+}
+
+#[test]
 fn named_worker_skips_control_plane_arguments() {
     let mut spec = ClusterSpec::new(1, 1);
     spec.components.kube_apiserver_arg = vec!["--event-ttl=2h".into()];

@@ -136,6 +136,7 @@ impl VirtualIpSpec {
 pub(crate) struct StorageSpec {
     pub(crate) node: LocalNode,
     pub(crate) is_enabled: bool,
+    pub(crate) serves_rancher_classes: bool,
     pub(crate) simulated_nodes: usize,
 }
 
@@ -144,6 +145,7 @@ impl StorageSpec {
         Self {
             node: node.clone(),
             is_enabled: config.settings().has(BuiltinComponent::LocalStorage),
+            serves_rancher_classes: config.serves_rancher_classes,
             simulated_nodes: config.control_plane.simulated_nodes,
         }
     }
