@@ -5,10 +5,15 @@ use k8s_openapi::api::storage::v1::StorageClass;
 use kube_api_values::quantity::parse_nanos;
 
 use super::object::{Conditions, EventExt, Metadata, PodExt, SpecAndStatus, quantity};
-use super::{Finding, Lookup, Observed, node, references, static_volume};
+use super::{Finding, Lookup, Observed, node, references, static_volume, volume};
 
 /// The provisioner of a class whose volumes are created by hand.
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
+pub(super) const BUILT_IN_PROVISIONER: &str = "kube-node/local-path";
+/// The provisioner that kind and k3s install.
+const RANCHER_PROVISIONER: &str = "rancher.io/local-path";
+/// The annotation with which the binder hands a claim to a provisioner.
+const REQUESTED_PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
 /// The annotation in which the scheduler names the node for which the volume is provisioned.
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 const RESIZE_FAILURES: [&str; 3] = ["ControllerResizeError", "NodeResizeError", "ModifyVolumeError"];
@@ -17,7 +22,9 @@ pub(super) fn diagnose(claim: &PersistentVolumeClaim, observed: &Observed) -> Fi
     let volume_name = claim.spec().volume_name.as_deref().unwrap_or_default();
 
     match claim.status().phase.as_deref() {
-        Some("Bound") => fills_disk(claim, observed).unwrap_or_else(|| diagnose_bound(claim, volume_name)),
+        Some("Bound") => volume::check_claim(claim, observed)
+            .or_else(|| fills_disk(claim, observed))
+            .unwrap_or_else(|| diagnose_bound(claim, volume_name)),
         Some("Lost") => Finding::error(format!("the claim has lost its PersistentVolume {volume_name:?}"))
             .remedy("Restore the volume, or delete the claim and create it again."),
         _ => diagnose_unbound(claim, observed),
@@ -144,6 +151,10 @@ fn diagnose_provisioning(
         return Finding::error("the volume cannot be provisioned").detail(event.explanation());
     }
 
+    if let Some(finding) = awaiting_rancher(claim, observed) {
+        return finding;
+    }
+
     // The Events show the binding mode even if the class cannot be read.
     let binding_mode = class.and_then(|class| class.volume_binding_mode.as_deref());
     let is_delayed = binding_mode == Some("WaitForFirstConsumer")
@@ -164,6 +175,30 @@ fn diagnose_provisioning(
     Finding::warning(format!("the provisioner of class {class_name:?} has not created a volume yet"))
         .detail(provisioner)
         .remedy("If this lasts, check that the provisioner is installed and runs.")
+}
+
+/// Returns a finding if the claim waits for Rancher's provisioner, where the built-in one may take its place.
+pub(super) fn awaiting_rancher(claim: &PersistentVolumeClaim, observed: &Observed) -> Option<Finding> {
+    let is_waiting = claim.status().phase.as_deref() == Some("Pending")
+        && claim.annotation(REQUESTED_PROVISIONER) == Some(RANCHER_PROVISIONER);
+    // A provisioner that runs announces its work.
+    if !is_waiting || observed.last_event(claim, &["Provisioning", "ProvisioningSucceeded"]).is_some() {
+        return None;
+    }
+
+    // A stock cluster has no class of the built-in provisioner.
+    if let Some(classes) = observed.list::<StorageClass>("")
+        && classes.iter().all(|class| class.provisioner != BUILT_IN_PROVISIONER)
+    {
+        return None;
+    }
+
+    let remedy = "If it is not installed, use the built-in one: create the class and the claim again, with \
+        `provisioner: kube-node/local-path`, `volumeBindingMode: WaitForFirstConsumer` and no parameters.";
+    Some(
+        Finding::warning(format!("provisioner {RANCHER_PROVISIONER} has not created a volume"))
+            .remedy(remedy),
+    )
 }
 
 fn awaiting_pod(claim: &PersistentVolumeClaim, observed: &Observed) -> Finding {

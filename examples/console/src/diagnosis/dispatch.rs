@@ -5,7 +5,7 @@ use super::object::{Condition, Metadata, PodExt};
 use super::trace::first_broken_link;
 use super::{
     Finding, Object, Observed, Route, Severity, TraceOptions, autoscaler, budget, claim, cron_job, deletion,
-    dependency, gateway, ingress, job, log, node, pod, service, simulation, workload,
+    dependency, gateway, ingress, job, log, node, pod, service, simulation, volume, workload,
 };
 
 /// The conditions that, by convention, are true while a custom resource is healthy.
@@ -25,6 +25,7 @@ pub(super) fn diagnose(object: &Object, observed: &Observed) -> Option<Finding> 
         Object::Job(job) => Some(job::diagnose(job, observed)),
         Object::Node(node) => Some(node::diagnose(node)),
         Object::Pod(pod) => Some(pod::diagnose(pod, observed)),
+        Object::Volume(volume) => Some(volume::diagnose(volume, observed)),
         Object::Workload(workload) => Some(workload::diagnose(workload, observed)),
         Object::Ingress(_) | Object::Route(_) | Object::Service(_) => {
             first_broken_link(&trace(object, &TraceOptions::default(), observed))

@@ -57,6 +57,7 @@ mod text;
 mod tls;
 mod trace;
 mod variables;
+mod volume;
 mod workload;
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use super::object::{Conditions, EventExt, Metadata, PodExt, SpecAndStatus};
 use super::text::counted;
 use super::{
     Container, Finding, Lookup, Observed, Severity, claim, concern, container_failure, deletion, job, node,
-    placement, references,
+    placement, references, volume,
 };
 
 /// The number of pods that are examined for one workload or Service.
@@ -135,9 +135,13 @@ fn diagnose_unready(pod: &Pod, containers: &[Container<'_>], observed: &Observed
     Finding::warning("the pod is not ready").detail(&pod.explain_condition("Ready"))
 }
 
-/// Returns a fault of the pod's node or of one of its containers.
+/// Returns a fault of the pod's node, of its volumes or of one of its containers.
 fn runtime_failure(pod: &Pod, containers: &[Container<'_>], observed: &Observed) -> Option<Finding> {
     if let Some(finding) = node_failure(pod, observed) {
+        return Some(finding);
+    }
+    // After a restart of the node, the containers' last exits only follow from that restart.
+    if let Some(finding) = volume::check_pod(pod, observed) {
         return Some(finding);
     }
     if let Some(finding) = failing_container(containers, observed) {
@@ -172,7 +176,7 @@ fn claim_failure(pod: &Pod, observed: &Observed) -> Option<Finding> {
             claim::diagnose(claim, observed)
         };
 
-        if cause.severity == Severity::Error {
+        if cause.severity == Severity::Error || claim::awaiting_rancher(claim, observed).is_some() {
             return Some(cause.causing(&format!("the pod cannot use claim {name:?}")).about(claim.link()));
         }
     }

@@ -68,7 +68,7 @@ impl KubeletRoute {
             Self::ZPage(ZPage::Flagz) => ("get", &["configz"]),
             Self::ZPage(ZPage::Statusz) => ("get", &["statusz"]),
             Self::SystemLogs(..) => ("get", &["log"]),
-            Self::Volume(_, VolumeRequest::Inspect | VolumeRequest::Resolve(_)) => ("get", &["proxy"]),
+            Self::Volume(_, VolumeRequest::Inspect(_) | VolumeRequest::Resolve(_)) => ("get", &["proxy"]),
             Self::Volume(_, VolumeRequest::Create(_)) => ("update", &["proxy"]),
             Self::Volume(_, VolumeRequest::Delete(_)) => ("delete", &["proxy"]),
             Self::Trash(TrashRequest::List) => ("get", &["proxy"]),

@@ -20,7 +20,8 @@ pub(super) enum VolumeRequest {
     Create(Vec<(String, String)>),
     /// Has the parameter `erase`, or `record` with the JSON to keep in the trash.
     Delete(Vec<(String, String)>),
-    Inspect,
+    /// May have the parameter `recorded`, the path in the volume's PersistentVolume, which can be a user's own.
+    Inspect(Option<PathBuf>),
     /// Has the path in the volume's PersistentVolume.
     Resolve(PathBuf),
 }
@@ -30,9 +31,9 @@ impl VolumeRequest {
         match *method {
             Method::PUT => Self::Create(parameters),
             Method::DELETE => Self::Delete(parameters),
-            _ => match parameters.into_iter().find(|(key, _)| key == "path") {
-                Some((_, path)) => Self::Resolve(path.into()),
-                None => Self::Inspect,
+            _ => match parameters.into_iter().find(|(key, _)| key == "path" || key == "recorded") {
+                Some((key, path)) if key == "path" => Self::Resolve(path.into()),
+                recorded => Self::Inspect(recorded.map(|(_, path)| path.into())),
             },
         }
     }
@@ -47,7 +48,7 @@ pub(super) async fn handle(
     match request {
         VolumeRequest::Create(parameters) => create(local, name, parameters).await,
         VolumeRequest::Delete(parameters) => delete(local, &name, parameters, now).await,
-        VolumeRequest::Inspect => inspect(local, &name).await,
+        VolumeRequest::Inspect(recorded) => inspect(local, &name, recorded).await,
         VolumeRequest::Resolve(recorded) => Ok(resolve(local, &name, &recorded).await),
     }
 }
@@ -120,12 +121,16 @@ async fn delete(
 
 /// The response to [`VolumeRequest::Inspect`].
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 struct InspectedVolume {
     /// The path at which the volume is, or is expected.
     path: String,
     /// `None` if the volume does not exist.
     #[serde(flatten)]
     content: Option<VolumeContent>,
+    /// `None` if the request has no recorded path, or the path cannot be examined.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    recorded_exists: Option<bool>,
 }
 
 #[derive(Serialize)]
@@ -135,7 +140,7 @@ struct VolumeContent {
     empty: bool,
 }
 
-async fn inspect(local: &LocalVolumes, name: &str) -> Result<Response<Body>> {
+async fn inspect(local: &LocalVolumes, name: &str, recorded: Option<PathBuf>) -> Result<Response<Body>> {
     let path = local.locate(name).await?.to_string_lossy().into_owned();
     let content = match local.capacity(name).await {
         Ok(bytes) => Some(VolumeContent { bytes, empty: local.is_empty(name).await? }),
@@ -143,6 +148,11 @@ async fn inspect(local: &LocalVolumes, name: &str) -> Result<Response<Body>> {
         Err(error) => return Err(error),
     };
 
-    let volume = InspectedVolume { path, content };
+    let recorded_exists = match recorded {
+        Some(recorded) => tokio::fs::try_exists(recorded).await.ok(),
+        None => None,
+    };
+
+    let volume = InspectedVolume { path, content, recorded_exists };
     Ok(json(&serde_json::json!(volume)))
 }

@@ -8,6 +8,7 @@ mod pods;
 mod redaction;
 mod requests;
 mod routes;
+mod volumes;
 mod workloads;
 
 use std::sync::LazyLock;

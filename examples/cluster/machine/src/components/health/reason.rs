@@ -447,6 +447,13 @@ reasons! {
         remedy: "join a machine of that name with the data, or copy the data and run `cluster volume move`, \
             or delete the claim",
     }
+    VolumeMissing {
+        part: Part::Storage,
+        severity: Severity::Error,
+        grace: Duration::ZERO,
+        remedy: "mount the node's disk, or put the data back, or run `cluster volume restore` \
+            if `cluster volume list --deleted` has the volume, or delete the claim",
+    }
     VolumePathConflict {
         part: Part::Storage,
         severity: Severity::Error,
@@ -485,6 +492,7 @@ impl Reason {
                 | Self::IngressUnserved
                 | Self::OtherLoadBalancer
                 | Self::VolumeWithoutNode
+                | Self::VolumeMissing
                 | Self::NodeHeldByOtherMachine
         )
     }

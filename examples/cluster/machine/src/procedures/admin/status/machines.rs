@@ -9,10 +9,10 @@ use kube::{Client, ResourceExt};
 use kube_cluster_compose::{CONTROL_PLANE_LABEL, Failure, objects};
 use serde::Serialize;
 
-use super::StatusReport;
 use super::clocks::{self, ClockOffset};
 use super::kubelets::{self, KubeletProbe, KubeletState};
 use super::services::ServedObjects;
+use super::{StatusReport, volumes};
 use crate::components::health::{Condition, MachineHealth, Reason, checks, observe, printable};
 use crate::config::MachineConfig;
 use crate::procedures::rollout::RolloutStatus;
@@ -56,13 +56,23 @@ impl StatusReport {
         };
 
         let median_clock = ClockOffset::median(probes.iter().filter_map(|probe| probe.clock));
+        let mut reachable = Vec::new();
         for (node, probe) in nodes.iter().zip(probes) {
+            if probe.state == KubeletState::Reachable && !kubelets::is_simulated(node) {
+                reachable.push(node);
+            }
             self.add_machine(node, probe, median_clock);
         }
 
         if observe::is_control_plane(dir) {
             let objects = observe::within(LIST_TIMEOUT, ServedObjects::read(client)).await?;
-            let faults = objects.faults(&MachineConfig::stored(dir)?.settings(), &nodes, &self.conditions);
+            let missing = volumes::missing(client, &objects.volumes, &reachable).await;
+
+            let mut faults =
+                objects.faults(&MachineConfig::stored(dir)?.settings(), &nodes, &self.conditions);
+            if let Some(fault) = Reason::VolumeMissing.because_of_any(missing) {
+                faults.push(fault);
+            }
             self.add(&self.node.clone(), faults);
         }
         Ok(())

@@ -8,6 +8,7 @@ mod services;
 mod store_files;
 mod text;
 mod tolerance;
+mod volumes;
 
 use kubelets::KubeletState;
 pub use machines::MachineStatus;

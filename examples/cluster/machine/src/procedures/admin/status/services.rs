@@ -26,7 +26,7 @@ const PAGE_SIZE: u32 = 100;
 pub(super) struct ServedObjects {
     ingresses: Vec<IngressSummary>,
     classes: Vec<DynamicObject>,
-    volumes: Vec<DynamicObject>,
+    pub(super) volumes: Vec<DynamicObject>,
     /// Describes each Service that another load balancer serves.
     foreign_services: Vec<String>,
 }
