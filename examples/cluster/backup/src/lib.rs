@@ -11,6 +11,8 @@
 //! - [`BackupFileName`] is the file name of a backup in a directory or bucket. [`Schedule`] decides when a backup is
 //!   due and which backups have expired.
 //! - [`ClusterTrash`] lists, restores and purges the deleted volumes that the nodes keep.
+//! - [`NamespaceKeeper`] keeps the objects of a deleted namespace that had volumes. [`NamespaceReader`] reads a
+//!   namespace from such a file or from a backup, and [`NamespaceRestore`] creates it in a running cluster.
 //! - `Bucket` (feature `s3`) copies backups to and from S3.
 //!
 //! ```no_run
@@ -29,6 +31,7 @@ mod archive;
 mod encryption;
 mod error;
 mod manifest;
+mod namespace;
 mod restore;
 mod revision;
 #[cfg(any(feature = "s3", test))]
@@ -44,6 +47,9 @@ mod write;
 pub use encryption::Recipient;
 pub use error::{Error, Result};
 pub use manifest::Manifest;
+pub use namespace::{
+    KeptNamespace, NamespaceContents, NamespaceKeeper, NamespaceReader, SavedObject, UnreadableObject,
+};
 pub use restore::{Restore, RestoreConfig};
 #[cfg(any(feature = "s3", test))]
 pub use s3::Bucket;

@@ -3,8 +3,12 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+/// The format version of a whole cluster's backup.
+pub(super) const CLUSTER_FORMAT: u32 = 1;
+/// The format version of a kept namespace. It is higher so that release 0.1.3 refuses to restore a cluster from one.
+pub(super) const NAMESPACE_FORMAT: u32 = 2;
 /// The newest backup format version that this release can read.
-pub(super) const FORMAT_VERSION: u32 = 1;
+pub(super) const FORMAT_VERSION: u32 = NAMESPACE_FORMAT;
 pub(super) const MANIFEST_FILE: &str = "backup.json";
 pub(super) const SNAPSHOT_FILE: &str = "store.db";
 
@@ -20,6 +24,9 @@ pub struct Manifest {
     pub node: String,
     /// The release that wrote the backup.
     pub version: String,
+    /// The deleted namespace, if the file holds only that and not a whole cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub namespace: Option<String>,
     /// The SHA-256 of each file, keyed by its path in the archive.
     pub files: BTreeMap<String, String>,
 }

@@ -60,7 +60,7 @@ impl Restore {
     /// opens the restored store.
     ///
     /// # Errors
-    /// Returns [`Error::Refused`] if the file is truncated, corrupt, not a backup or from a newer release,
+    /// Returns [`Error::Refused`] if the file is truncated, corrupt, not a cluster's backup or from a newer release,
     /// and [`Error::Key`] if no identity decrypts it.
     pub async fn stage(file: &Path, data_dir: &Path, config: &RestoreConfig) -> Result<Self> {
         let staged = StagingDir::create(data_dir, StagingKind::RESTORE).map_err(Error::io_at(data_dir))?;
@@ -68,6 +68,10 @@ impl Restore {
         let dest_dir = staged.path().to_owned();
         let identity = config.identity.clone();
         let manifest = run_blocking(file, move || unpack(&source, identity.as_deref(), &dest_dir)).await?;
+        if let Some(Manifest { namespace: Some(name), .. }) = &manifest {
+            let why = format!("holds only the deleted namespace {name}: restore it with --namespace {name}");
+            return Err(Error::refused(file, why));
+        }
 
         // A file without a manifest is itself the snapshot.
         let snapshot = if manifest.is_some() { staged.path().join(SNAPSHOT_FILE) } else { file.to_owned() };
@@ -203,7 +207,7 @@ impl Restore {
 }
 
 /// Unpacks a backup into `dest_dir`. Returns `None` for any other file, which may be an etcd snapshot.
-fn unpack(file: &Path, identity: Option<&Path>, dest_dir: &Path) -> Result<Option<Manifest>> {
+pub(super) fn unpack(file: &Path, identity: Option<&Path>, dest_dir: &Path) -> Result<Option<Manifest>> {
     let identities = match identity {
         Some(identity) => encryption::read_identities(identity)?,
         None => Vec::new(),
@@ -247,7 +251,7 @@ fn move_contents(from: &Path, to: &Path) -> Result<()> {
     Ok(())
 }
 
-async fn run_blocking<T: Send + 'static>(
+pub(super) async fn run_blocking<T: Send + 'static>(
     file: &Path,
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {

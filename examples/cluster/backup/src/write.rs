@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 
-use super::manifest::{FORMAT_VERSION, SNAPSHOT_FILE};
+use super::manifest::{CLUSTER_FORMAT, NAMESPACE_FORMAT, SNAPSHOT_FILE};
 use super::settings_files::SettingsFiles;
 use super::staging_dir::PartialFile;
 use super::{Error, Manifest, Recipient, Result, archive, encryption};
@@ -45,10 +45,20 @@ impl Backup {
     /// Returns [`Error::Io`] if I/O fails or the file already exists, and [`Error::Refused`] if the snapshot
     /// is corrupt.
     pub fn write(&self, snapshot: &Path, to: &Path) -> Result<Manifest> {
+        self.write_archive(None, &self.read_files()?, snapshot, to)
+    }
+
+    /// Writes `files` and the `snapshot`, which holds a whole cluster or only one `namespace`.
+    pub(crate) fn write_archive(
+        &self,
+        namespace: Option<&str>,
+        files: &BTreeMap<String, Vec<u8>>,
+        snapshot: &Path,
+        to: &Path,
+    ) -> Result<Manifest> {
         let snapshot_hash = kube_store::snapshot::verify(snapshot)
             .map_err(|error| Error::refused(snapshot, format!("is unusable: {error}")))?;
-        let files = self.read_files()?;
-        let mut manifest = self.manifest(snapshot_hash);
+        let mut manifest = self.manifest(namespace, snapshot_hash);
 
         // The partial file is created beside the final one, because it can only be renamed within a file system.
         let io_error = Error::io_at(to);
@@ -57,10 +67,10 @@ impl Backup {
 
         let mut identities = Vec::new();
         if self.recipients.is_empty() {
-            archive::pack(partial.as_file(), &files, snapshot, &mut manifest).map_err(io_error)?;
+            archive::pack(partial.as_file(), files, snapshot, &mut manifest).map_err(io_error)?;
         } else {
             let (out, ephemeral_identity) = encryption::encrypt(partial.as_file(), &self.recipients)?;
-            let out = archive::pack(out, &files, snapshot, &mut manifest).map_err(io_error)?;
+            let out = archive::pack(out, files, snapshot, &mut manifest).map_err(io_error)?;
             out.finish().map_err(io_error)?;
             identities.push(ephemeral_identity);
         }
@@ -72,9 +82,10 @@ impl Backup {
         Ok(manifest)
     }
 
-    fn manifest(&self, snapshot_hash: String) -> Manifest {
+    fn manifest(&self, namespace: Option<&str>, snapshot_hash: String) -> Manifest {
         Manifest {
-            format: FORMAT_VERSION,
+            format: if namespace.is_some() { NAMESPACE_FORMAT } else { CLUSTER_FORMAT },
+            namespace: namespace.map(str::to_owned),
             created: self.created,
             node: self.node.clone(),
             version: env!("CARGO_PKG_VERSION").into(),

@@ -1,0 +1,25 @@
+//! Keeps deleted namespaces, and restores a single namespace from such a file or from a backup.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `stored_resource`, `stored_objects` | the keys of a namespace, and their decoding by the API server's storage layers |
+//! | `kept` | the files of kept namespaces, and their expiry |
+//! | `capture` | copies a namespace out of the store's history |
+//! | `keeper` | watches for deletions, and writes the files |
+//! | `contents`, `reader` | reads a namespace from a file |
+//! | `restore` | creates its objects through the API |
+
+mod capture;
+mod contents;
+mod keeper;
+mod kept;
+mod reader;
+mod stored_objects;
+mod stored_resource;
+#[cfg(test)]
+mod tests;
+
+pub use contents::{NamespaceContents, SavedObject, UnreadableObject};
+pub use keeper::NamespaceKeeper;
+pub use kept::KeptNamespace;
+pub use reader::NamespaceReader;
