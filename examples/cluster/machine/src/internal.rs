@@ -18,7 +18,7 @@ pub use crate::procedures::admin::{
 };
 pub use crate::procedures::doctor::{DoctorOptions, diagnose, write_bundle};
 pub use crate::procedures::report::Reporter;
-pub use crate::procedures::{RolloutAction, RolloutProcedure};
+pub use crate::procedures::{NamespaceSource, RolloutAction, RolloutProcedure};
 pub use crate::state::joined::saved_log_flags;
 pub use crate::state::rollout::rejected_settings;
 

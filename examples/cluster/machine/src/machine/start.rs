@@ -17,6 +17,7 @@ use crate::components::gateway_forwarding::GatewayForwarding;
 use crate::components::ha::shared_store;
 use crate::components::health::HealthBoard;
 use crate::components::identity::cluster::ClusterLifetime;
+use crate::components::maintenance::deleted_namespaces::{self, ApiServerStore};
 use crate::components::node::{self, ControlPlaneHosting, mesh, simulated};
 use crate::components::store::{self, OpenedStore};
 use crate::components::{
@@ -193,6 +194,11 @@ pub(super) async fn start_control_plane(
     version::prepare(&machine.version)?;
     control_plane::prepare(&machine.control_plane, supervisor).await?;
 
+    let api_server_store = match &store {
+        Some(store) => ApiServerStore::InProcess(store.wrapped.clone()),
+        None => ApiServerStore::Remote(Box::new(machine.control_plane.store.clone())),
+    };
+
     let health = &lifecycle.health;
     let forwarding = &GatewayForwarding::default();
     let handle = match store {
@@ -217,6 +223,8 @@ pub(super) async fn start_control_plane(
     if let Some(firewall) = firewall {
         firewall.watch(&handle.assembly);
     }
+    let admin = handle.assembly.admin();
+    deleted_namespaces::start(&machine.maintenance, &machine.encryption, api_server_store, admin, supervisor);
     start_cluster_services(&machine, &handle, health, forwarding, supervisor, progress).await?;
     Ok((machine, handle))
 }

@@ -98,6 +98,7 @@ mod tests {
             ("volumes/unknown", true),
             ("backups/manual-n-20260101T000000Z.tar.gz", true),
             ("backups/scheduled-n-20260101T000000Z.tar.gz", false),
+            ("backups/namespaces/manual-20260101T000000Z-0a1b2c3d.tar.gz", false),
             ("pki/ca.key", false),
         ] {
             assert_eq!(kept.contains(dir.path(), &dir.path().join(path)), expected, "{path}");

@@ -15,6 +15,7 @@ pub(crate) mod report;
 mod restore;
 mod rollout;
 mod rotate_ca;
+mod saved_namespace;
 pub(crate) mod termination;
 #[cfg(test)]
 mod testing;
@@ -28,4 +29,5 @@ pub use recover::QuorumRecoveryProcedure;
 pub use restore::Restore;
 pub use rollout::{RolloutAction, RolloutProcedure, UpgradeProcedure};
 pub use rotate_ca::{CaRotationPhase, CaRotationProcedure};
+pub use saved_namespace::NamespaceSource;
 pub use uninstall::UninstallProcedure;

@@ -6,7 +6,7 @@
 
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kube_cluster_compose::Failure;
@@ -54,6 +54,9 @@ pub(crate) struct DataDirState {
     /// The file names of the latest backups that this machine has written.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) backups: Vec<String>,
+    /// The user's own EncryptionConfiguration at the last start.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) encryption_config: Option<PathBuf>,
     /// Why the process has exited, if it met another cluster or another machine.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) refusal: Option<StartRefusal>,

@@ -2,6 +2,7 @@
 //! and certificate renewal.
 
 pub(crate) mod backups;
+pub(crate) mod deleted_namespaces;
 pub(crate) mod own_certificate;
 mod renewal;
 pub(crate) mod s3;

@@ -13,7 +13,7 @@ use kube_store::Store;
 use crate::config::store_spec::StoreSpec;
 use crate::state::membership::ControlPlaneMembership;
 
-pub(super) async fn open(spec: &StoreSpec, urls: &[String]) -> Result<Arc<dyn Store>, Failure> {
+pub(crate) async fn open(spec: &StoreSpec, urls: &[String]) -> Result<Arc<dyn Store>, Failure> {
     let dialer = install_egress_selector(spec.egress_selector_file.as_deref())?;
     let etcd = EtcdConnector::new(spec.etcd.clone(), dialer);
     if ControlPlaneMembership::read(&spec.data_dir)?.is_none() {

@@ -1,6 +1,6 @@
 //! Opens the machine's store, serves it to local tools, and enforces its quota.
 
-mod external_etcd;
+pub(crate) mod external_etcd;
 pub(crate) mod local_store;
 pub(crate) mod quota;
 mod release;

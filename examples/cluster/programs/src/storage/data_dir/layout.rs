@@ -109,6 +109,10 @@ const DIRS: &[KnownDir] = &[
             r"|\.partial-[[:alnum:]]{6}"
         ),
     },
+    KnownDir {
+        path: "backups/namespaces",
+        generated: r"[a-z0-9-]+-[0-9]{8}T[0-9]{6}Z-[[:alnum:]]*\.tar\.gz(\.age)?|\.partial-[[:alnum:]]{6}",
+    },
     KnownDir { path: "damaged", generated: r"[0-9a-f]{64}\.[a-z]+\.json" },
     KnownDir { path: "downloads", generated: "sha[0-9]{3}-[0-9a-f]{64,128}(-[0-9]+)?" },
     KnownDir { path: "etcd", generated: r"etcd\.sock" },
@@ -203,7 +207,7 @@ pub(super) fn has_foreign_content(root: &Path, relative: &str) -> bool {
     match dir {
         "manifests" => !is_generated_manifest(&path),
         "pki" if name == "encryption.yaml" => !has_content(&path, ENCRYPTION_CONFIGURATION),
-        ROOT | "backups" => path.is_dir() && !is_staging_dir(&path),
+        ROOT | "backups" | "backups/namespaces" => path.is_dir() && !is_staging_dir(&path),
         _ => false,
     }
 }
