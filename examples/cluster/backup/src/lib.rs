@@ -48,7 +48,8 @@ pub use encryption::Recipient;
 pub use error::{Error, Result};
 pub use manifest::Manifest;
 pub use namespace::{
-    KeptNamespace, NamespaceContents, NamespaceKeeper, NamespaceReader, SavedObject, UnreadableObject,
+    KeptNamespace, NamespaceContents, NamespaceKeeper, NamespaceReader, NamespaceRestore,
+    NamespaceRestoreProgress, NamespaceRestoreReport, SavedObject, UnreadableObject,
 };
 pub use restore::{Restore, RestoreConfig};
 #[cfg(any(feature = "s3", test))]

@@ -16,5 +16,6 @@ mod store;
 mod tenants;
 mod tutorials;
 mod unattended;
+mod undo;
 mod volumes;
 mod workloads;

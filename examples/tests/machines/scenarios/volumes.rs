@@ -12,8 +12,9 @@ use crate::machine::Machine;
 use crate::network::Network;
 use crate::shell::{Output, assert_refused, ensure, eventually, progress, shell};
 
-const FLAGS: &str = "--no-demo --eviction-hard 'nodefs.available<20Mi' --image-gc-high-threshold 100";
-const CHECKSUM: &str = "select count(*), md5(string_agg(value, ',' order by id)) from items";
+pub(super) const FLAGS: &str =
+    "--no-demo --eviction-hard 'nodefs.available<20Mi' --image-gc-high-threshold 100";
+pub(super) const CHECKSUM: &str = "select count(*), md5(string_agg(value, ',' order by id)) from items";
 
 /// Writes the manifest, and a layer with a shell and the C library. PostgreSQL is mounted from its conda prefix.
 const PREPARE: &str = r#"
@@ -70,10 +71,7 @@ fn postgres_returns_on_new_machine() {
     if !require_root() || !require_programs(&["kubectl", "restic", "postgres", "busybox"]) {
         return;
     }
-    let network = Arc::new(Network::new());
-    let config = r#"{"Env": ["PATH=$prefix/bin:/bin", "PGDATA=/data/pg"]}"#;
-    let archive = image::archive(&["localhost/postgres:1"], config);
-    shell(&format!("cd {}\n{PREPARE}\n{archive}", network.dir())).unwrap();
+    let network = network_with_postgres();
 
     let one = Machine::power_on(&network, "one");
     let rows = fill_and_back_up(&one);
@@ -94,6 +92,15 @@ fn postgres_returns_on_new_machine() {
     replace_claims(&two, &worker);
     report_read_only_disk(&worker);
     uninstall(&worker);
+}
+
+/// Returns a network whose directory has PostgreSQL's `image.tar` and `postgres.yaml`.
+pub(super) fn network_with_postgres() -> Arc<Network> {
+    let network = Arc::new(Network::new());
+    let config = r#"{"Env": ["PATH=$prefix/bin:/bin", "PGDATA=/data/pg"]}"#;
+    let archive = image::archive(&["localhost/postgres:1"], config);
+    shell(&format!("cd {}\n{PREPARE}\n{archive}", network.dir())).unwrap();
+    network
 }
 
 /// Returns the checksum of the rows in the backup.
@@ -128,9 +135,7 @@ fn restore(two: &Machine) {
 }
 
 fn move_to_worker(two: &Machine, worker: &Machine) {
-    let join = run(two, "cluster token create --print-join-command | grep -o 'join .*--token.*'").unwrap();
-    start(worker, join.trim());
-    eventually(|| run(two, "kubectl get --raw /api/v1/nodes/worker/proxy/healthz"));
+    join(two, worker);
 
     let backup = commands("Backing up volumes");
     let (stop_and_back_up, scale_up) = backup[2].trim().rsplit_once('\n').unwrap();
@@ -209,7 +214,7 @@ fn commands(heading: &str) -> Vec<String> {
 }
 
 /// Runs a script with the guide's variables.
-fn run(machine: &Machine, script: &str) -> Output {
+pub(super) fn run(machine: &Machine, script: &str) -> Output {
     machine.run(&format!(
         "export KUBECONFIG=$PWD/data/admin.kubeconfig NO_PROXY='*' HOME=$PWD
         export RESTIC_REPOSITORY=$PWD/../repository RESTIC_PASSWORD_FILE=$PWD/../password
@@ -219,7 +224,7 @@ fn run(machine: &Machine, script: &str) -> Output {
     ))
 }
 
-fn start(machine: &Machine, arguments: &str) {
+pub(super) fn start(machine: &Machine, arguments: &str) {
     let name = machine.name;
     progress(&format!("{name} starts"));
     machine.spawn(
@@ -233,9 +238,20 @@ fn start(machine: &Machine, arguments: &str) {
     });
 }
 
+pub(super) fn join(server: &Machine, worker: &Machine) {
+    let join = run(server, "cluster token create --print-join-command | grep -o 'join .*--token.*'").unwrap();
+    start(worker, join.trim());
+    eventually(|| run(server, &format!("kubectl get --raw /api/v1/nodes/{}/proxy/healthz", worker.name)));
+}
+
 #[track_caller]
 fn query(server: &Machine, sql: &str) -> String {
-    let script = format!("kubectl exec postgres-0 -- psql -h 127.0.0.1 -Atc \"{sql}\"");
+    query_in(server, "default", sql)
+}
+
+#[track_caller]
+pub(super) fn query_in(server: &Machine, namespace: &str, sql: &str) -> String {
+    let script = format!("kubectl exec -n {namespace} postgres-0 -- psql -h 127.0.0.1 -Atc \"{sql}\"");
     eventually(|| run(server, &script))
 }
 

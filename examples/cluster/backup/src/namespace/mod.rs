@@ -14,6 +14,7 @@ mod contents;
 mod keeper;
 mod kept;
 mod reader;
+mod restore;
 mod stored_objects;
 mod stored_resource;
 #[cfg(test)]
@@ -23,3 +24,4 @@ pub use contents::{NamespaceContents, SavedObject, UnreadableObject};
 pub use keeper::NamespaceKeeper;
 pub use kept::KeptNamespace;
 pub use reader::NamespaceReader;
+pub use restore::{NamespaceRestore, NamespaceRestoreProgress, NamespaceRestoreReport};

@@ -1,4 +1,4 @@
-//! `.ci/scenarios/operations` runs all of `backups.md`.
+//! `.ci/scenarios/operations` and the part `undo` run all of `backups.md`.
 
 use crate::guide::Guide;
 
@@ -6,6 +6,9 @@ use crate::guide::Guide;
 fn other_parts_run_every_block() {
     let guide = Guide::open("operating/backups.md");
 
+    for number in [1, 2] {
+        guide.skip("A deleted namespace", number, "the part `undo` runs it");
+    }
     for heading in ["Back up", "Encrypt", "Restore", "On a new machine"] {
         guide.skip(heading, 1, "the part `backups` runs it");
     }

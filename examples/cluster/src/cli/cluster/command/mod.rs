@@ -99,6 +99,7 @@ enum ClusterSubcommand {
     /// cluster's settings.
     Backup(Box<backup::BackupCommand>),
     /// Replace this machine's data with a backup, and keep the old data beside it. The machine becomes the only control plane node.
+    /// With --namespace, bring one namespace back into the running cluster instead.
     Restore(Box<restore::RestoreCommand>),
     /// List volumes, or move local ones to another node. Run it on a control plane node while the cluster is running.
     #[command(subcommand)]

@@ -1,4 +1,6 @@
-//! The `cluster restore` subcommand, which restores a backup or an etcd snapshot.
+//! The `cluster restore` subcommand, which restores a backup, an etcd snapshot or a single namespace.
+
+mod namespace;
 
 use std::path::PathBuf;
 
@@ -6,9 +8,10 @@ use clap::Args;
 use ipnet::IpNet;
 use kube_cluster_compose::Failure;
 use kube_cluster_machine::CustomBackends;
-use kube_cluster_machine::internal::{Reporter, perform};
+use kube_cluster_machine::internal::{NamespaceSource, Reporter, perform};
 use kube_cluster_machine::procedure::Restore;
 
+use self::namespace::NamespaceCommand;
 use super::DataDirFlag;
 use crate::cli::cluster::flags::BackupFlags;
 
@@ -16,8 +19,15 @@ use crate::cli::cluster::flags::BackupFlags;
 pub(super) struct RestoreCommand {
     /// A file written by `cluster backup` or `etcdctl snapshot save`, or s3:NAME as printed by
     /// `cluster backup --list`.
-    #[arg(value_name = "FILE")]
-    file: PathBuf,
+    #[arg(value_name = "FILE", required_unless_present = "namespace")]
+    file: Option<PathBuf>,
+    /// Restore only this namespace and its deleted volumes, into the running cluster, and overwrite nothing. Without
+    /// FILE, it comes from the copy that was kept at its deletion.
+    #[arg(long, short, value_name = "NAME", conflicts_with_all = ["force", "service_cidr", "cluster_cidr"])]
+    namespace: Option<String>,
+    /// Restore the namespace under this name.
+    #[arg(long = "as", value_name = "NAME", requires = "namespace")]
+    new_name: Option<String>,
     /// The age identity file that decrypts the backup.
     #[arg(long, value_name = "FILE")]
     identity: Option<PathBuf>,
@@ -43,10 +53,26 @@ pub(super) struct RestoreCommand {
 
 impl RestoreCommand {
     pub(super) async fn run(self, backends: CustomBackends) -> Result<(), Failure> {
-        let Self { file, identity, dry_run, force, service_cidr, cluster_cidr, dir, target } = self;
+        let Self {
+            file,
+            namespace,
+            new_name,
+            identity,
+            dry_run,
+            force,
+            service_cidr,
+            cluster_cidr,
+            dir,
+            target,
+        } = self;
+
+        if let Some(name) = namespace {
+            let source = NamespaceSource { data_dir: dir.data_dir, file, identity, target: target.into() };
+            return NamespaceCommand { source, name, new_name, dry_run }.run().await;
+        }
 
         let mut procedure = Restore::default();
-        procedure.file = file;
+        procedure.file = file.ok_or("pass a backup file, or --namespace")?;
         procedure.identity = identity;
         procedure.dry_run = dry_run;
         procedure.force = force;

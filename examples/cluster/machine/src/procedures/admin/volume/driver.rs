@@ -6,7 +6,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use kube::api::{DynamicObject, ListParams, ObjectMeta, Patch, PatchParams, PostParams};
 use kube::{Api, Client, ResourceExt};
-use kube_cluster_backup::ClusterTrash;
+use kube_cluster_backup::{ClusterTrash, NamespaceRestore};
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::failure::Error;
 use serde_json::{Value, json};
@@ -58,6 +58,14 @@ impl ClusterAdminAccess {
     /// Fails if the kubeconfig is unusable.
     pub async fn trash(&self) -> Result<ClusterTrash, Error> {
         Ok(ClusterTrash::new(self.client().await?))
+    }
+
+    /// Returns the restore of a single namespace into this cluster.
+    ///
+    /// # Errors
+    /// Fails if the kubeconfig is unusable.
+    pub async fn namespace_restore(&self) -> Result<NamespaceRestore, Error> {
+        Ok(NamespaceRestore::new(self.client().await?))
     }
 }
 
