@@ -1,6 +1,5 @@
 //! Decodes objects from JSON.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::core::{PartialObjectMeta, PartialObjectMetaExt};
 use kube_ctrl_json::{from_str, to_string};
 use serde::de::DeserializeOwned;
@@ -64,7 +63,7 @@ fn fill_null_transition_times(value: &mut Value) {
 /// # Errors
 /// Never returns an error, despite the `Result` type.
 pub fn decode_metadata(text: &RawValue) -> Result<PartialObjectMeta, ReadError> {
-    Ok(ObjectMeta { managed_fields: None, ..lenient_metadata(text.get()) }.into_response_partial())
+    Ok(lenient_metadata(text.get()).into_response_partial())
 }
 
 #[cfg(test)]

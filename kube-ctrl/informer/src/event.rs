@@ -25,7 +25,7 @@ pub enum Event<T> {
     Applied(T),
     /// An object was listed, added or modified, but cannot be decoded. It still exists, so keep its last known version.
     Unreadable(Box<UndecodableObject>),
-    /// An object was deleted; this is its final metadata.
+    /// An object was deleted; this is its final metadata, without `managedFields`.
     Deleted(Box<ObjectMeta>),
     /// The list is complete, as of this resource version.
     Listed(String),

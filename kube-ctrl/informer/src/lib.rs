@@ -103,6 +103,6 @@ pub use kube_shared_base::Clock;
 pub use kube_shared_base::{Pacer, next_poll};
 pub use server_version::ServerVersionCache;
 pub use source::{Source, seed_for};
-pub use text::{JsonProjection, ObjectIdentity};
+pub use text::{JsonProjection, ObjectIdentity, raw_member};
 pub use unreadable::UndecodableObject;
 pub use watched_map::WatchedMap;

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::Key;
+use crate::{JsonProjection, Key, raw_member};
 
 /// An object that exists but cannot be decoded.
 ///
@@ -16,7 +16,7 @@ use crate::Key;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct UndecodableObject {
-    /// The object's metadata, without invalid fields.
+    /// The object's metadata, without invalid fields and `managedFields`.
     pub metadata: ObjectMeta,
     text: Box<str>,
 }
@@ -38,15 +38,14 @@ impl UndecodableObject {
     }
 }
 
-/// Decodes the metadata of any object, dropping invalid fields.
+/// Decodes the metadata of any object, dropping invalid fields and `managedFields`.
 pub(crate) fn lenient_metadata(text: &str) -> ObjectMeta {
-    #[derive(serde::Deserialize)]
-    struct MetadataOnly {
-        metadata: ObjectMeta,
-    }
-    match serde_json::from_str::<MetadataOnly>(text) {
-        Ok(object) => object.metadata,
-        Err(_) => part(text, "metadata"),
+    // `managedFields` would take most of the time.
+    const METADATA: JsonProjection = JsonProjection::Within(&[("managedFields", JsonProjection::Nothing)]);
+
+    match raw_member(text, "metadata").map(|metadata| METADATA.decode(metadata)) {
+        Some(Ok(metadata)) => metadata,
+        _ => ObjectMeta { managed_fields: None, ..part(text, "metadata") },
     }
 }
 

@@ -7,10 +7,9 @@
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::api::core::v1::{PodTemplateSpec, ReplicationController};
-use kube_ctrl_informer::Field;
+use kube_ctrl_informer::{Field, raw_member};
 use memchr::memmem;
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use std::any::Any;
 
@@ -31,38 +30,21 @@ enum JsonPathSegment {
 /// change the hashes of existing workloads.
 type UnknownField = (Vec<JsonPathSegment>, String, Value);
 
-/// The fields of a workload that lie on the path to its pod template's spec.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct WorkloadTemplateFields<'a> {
-    #[serde(borrow)]
-    spec: Option<Box<WorkloadTemplateFields<'a>>>,
-    #[serde(borrow)]
-    job_template: Option<Box<WorkloadTemplateFields<'a>>>,
-    #[serde(borrow)]
-    template: Option<RawPodTemplate<'a>>,
-}
-
-#[derive(Deserialize)]
-struct RawPodTemplate<'a> {
-    #[serde(borrow)]
-    spec: Option<&'a RawValue>,
-}
-
-impl<'a> WorkloadTemplateFields<'a> {
-    fn pod_spec(self) -> Option<&'a RawValue> {
-        match self.template {
-            Some(template) => template.spec,
-            None => self.job_template.or(self.spec)?.pod_spec(),
-        }
-    }
-}
-
 /// Annotates a workload's pod template with the fields that were dropped when decoding `text`.
 pub(super) fn preserve(object: &mut dyn Any, text: &str) {
     let Some(template) = template_of(object) else { return };
-    if let Some(spec) = serde_json::from_str(text).ok().and_then(WorkloadTemplateFields::pod_spec) {
-        preserve_in_template(template, spec.get());
+    if let Some(spec) = raw_pod_spec(text) {
+        preserve_in_template(template, spec);
+    }
+}
+
+/// Returns the JSON of the pod spec in a workload's template.
+fn raw_pod_spec(workload: &str) -> Option<&str> {
+    let spec = raw_member(workload, "spec")?;
+    match raw_member(spec, "template") {
+        Some(template) => raw_member(template, "spec"),
+        // A CronJob has a Job's template.
+        None => raw_pod_spec(raw_member(spec, "jobTemplate")?),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::workloads::zeros::without_zeros;
 use k8s_openapi::api::core::v1::PodTemplateSpec;
+use kube::api::ObjectMeta;
 
 /// The label that distinguishes the pods of a Deployment's ReplicaSets.
 pub(crate) const HASH_LABEL: &str = "pod-template-hash";
@@ -42,10 +43,11 @@ pub(crate) fn is_same_template(one: &PodTemplateSpec, other: &PodTemplateSpec) -
         return false;
     }
 
-    // Most equal templates are identical, so only the rest need the costly normalization.
-    let one = without_generated_metadata(one);
-    let other = without_generated_metadata(other);
-    one == other || without_zeros(&one) == without_zeros(&other)
+    // Most equal templates are identical, so only the rest need copies and the costly normalization.
+    if one.spec == other.spec && own_metadata(one) == own_metadata(other) {
+        return true;
+    }
+    normalized(one) == normalized(other)
 }
 
 /// Returns the name and the image of each container.
@@ -54,14 +56,16 @@ fn container_images(template: &PodTemplateSpec) -> impl Iterator<Item = (&str, &
     containers.map(|container| (container.name.as_str(), container.image.as_deref().unwrap_or_default()))
 }
 
-/// Returns a copy of a template without the `pod-template-hash` label and `creationTimestamp`.
-fn without_generated_metadata(template: &PodTemplateSpec) -> PodTemplateSpec {
-    let mut template = template.clone();
-    if let Some(meta) = &mut template.metadata {
-        meta.creation_timestamp = None;
-        if let Some(labels) = &mut meta.labels {
-            labels.remove(HASH_LABEL);
-        }
+fn normalized(template: &PodTemplateSpec) -> PodTemplateSpec {
+    without_zeros(&PodTemplateSpec { metadata: own_metadata(template), spec: template.spec.clone() })
+}
+
+/// Returns a template's metadata without the `pod-template-hash` label and `creationTimestamp`.
+fn own_metadata(template: &PodTemplateSpec) -> Option<ObjectMeta> {
+    let mut metadata = template.metadata.clone()?;
+    metadata.creation_timestamp = None;
+    if let Some(labels) = &mut metadata.labels {
+        labels.remove(HASH_LABEL);
     }
-    template
+    Some(metadata)
 }

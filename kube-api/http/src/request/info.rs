@@ -210,13 +210,18 @@ fn resolve_verb(
 
 /// Unescapes and validates a path segment, so that it cannot escape its position in a storage key.
 fn decode_segment(text: &str) -> Result<String> {
-    let decoded = url::path_unescape(text)
-        .ok_or_else(|| Error::bad_request(format!("invalid URL escape in {text:?}")))?;
-    let bad = decoded == "."
+    // Hardly any segment has an escape, and every request has several segments.
+    let decoded = if text.contains('%') {
+        url::path_unescape(text)
+            .ok_or_else(|| Error::bad_request(format!("invalid URL escape in {text:?}")))?
+    } else {
+        text.to_owned()
+    };
+
+    let is_unsafe = decoded == "."
         || decoded == ".."
-        || decoded.contains(['/', '%'])
-        || decoded.contains(char::is_control);
-    if bad || decoded.len() > MAX_PATH_SEGMENT_BYTES {
+        || decoded.contains(|character: char| matches!(character, '/' | '%') || character.is_control());
+    if is_unsafe || decoded.len() > MAX_PATH_SEGMENT_BYTES {
         return Err(Error::bad_request(format!("invalid path segment {decoded:?}")));
     }
     Ok(decoded)

@@ -62,6 +62,8 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Http2StreamExecuto
     fn execute(&self, stream: F) {
         let progress = Arc::new(ResponseReadProgress::default());
         let limit = self.stall_timeout;
+        // The future is large, and would otherwise be stored twice in the task, and copied several times.
+        let stream = Box::pin(stream);
         tokio::spawn(async move {
             tokio::select! {
                 biased;

@@ -10,3 +10,4 @@ mod tests;
 pub use head::ObjectIdentity;
 pub use projection::JsonProjection;
 pub(crate) use scan::JsonScanner;
+pub use scan::raw_member;

@@ -5,6 +5,26 @@ use std::ops::Range;
 
 use super::brackets;
 
+/// Returns the JSON of an object's member, without parsing the other members. `name` must need no escaping.
+///
+/// ```
+/// let spec = kube_ctrl_informer::raw_member(r#"{"kind": "Pod", "spec": {"priority": 1}}"#, "spec");
+/// assert_eq!(spec, Some(r#"{"priority": 1}"#));
+/// ```
+pub fn raw_member<'a>(object: &'a str, name: &str) -> Option<&'a str> {
+    let mut found = None;
+    // The scan is aborted at the member, so its result says nothing.
+    let _ = JsonScanner::new(object).members(|scan, member| {
+        let value = scan.value()?;
+        if member == name {
+            found = Some(value);
+            return None;
+        }
+        Some(())
+    });
+    found
+}
+
 /// A cursor in JSON text. Every method returns `None` on unexpected input.
 pub(crate) struct JsonScanner<'a> {
     text: &'a str,
