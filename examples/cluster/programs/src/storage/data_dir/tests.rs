@@ -112,6 +112,17 @@ fn removal_keeps_files_that_a_user_added_later() {
 }
 
 #[test]
+fn removal_deletes_kept_namespaces_like_backups() {
+    let mine = "backups/namespaces/shop.tar.gz";
+    let own = "backups/namespaces/my-shop-20260102T030405Z-0a1b2c3d.tar.gz.age";
+    let dir = dir_with(0o700, mine);
+    start(dir.path(), own);
+
+    Removal::all(dir.path()).run().unwrap();
+    assert_files(dir.path(), mine, own);
+}
+
+#[test]
 fn removal_keeps_user_files_with_generated_names() {
     let mine = "manifests/etcd.yaml pki/encryption.yaml .restore-points/.staging backups/.partial-backup/a";
     let own = "manifests/kube-scheduler.yaml=cluster.local/program .restore-a1B2c3/.staging=kube-cluster";
