@@ -66,14 +66,12 @@ impl StatusReport {
 
         if observe::is_control_plane(dir) {
             let objects = observe::within(LIST_TIMEOUT, ServedObjects::read(client)).await?;
-            let missing = volumes::missing(client, &objects.volumes, &reachable).await;
-
-            let mut faults =
-                objects.faults(&MachineConfig::stored(dir)?.settings(), &nodes, &self.conditions);
-            if let Some(fault) = Reason::VolumeMissing.because_of_any(missing) {
-                faults.push(fault);
-            }
+            let faults = objects.faults(&MachineConfig::stored(dir)?.settings(), &nodes, &self.conditions);
             self.add(&self.node.clone(), faults);
+
+            for (node, causes) in volumes::missing(client, &objects.volumes, &reachable).await {
+                self.add(&node, vec![Reason::VolumeMissing.because(causes.join("; "))]);
+            }
         }
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! Asks the kubelets whether they have the data of the bound local volumes.
 
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -51,44 +52,50 @@ impl LocalVolume {
         Some(Self { name, claim: claim?, node: node.name_any(), path: location, is_built_in })
     }
 
-    /// Describes the volume if its kubelet says that the data is missing.
-    async fn check(self, client: &Client) -> Option<String> {
-        let Self { name, claim, node, path, is_built_in } = self;
-        let recorded = kube_api_values::url::escape(&path);
+    /// Returns the volume if its kubelet says that the data is missing.
+    async fn if_missing(self, client: &Client) -> Option<Self> {
+        let Self { name, node, path, .. } = &self;
+        let recorded = kube_api_values::url::escape(path);
         let url = format!("/api/v1/nodes/{node}/proxy/volumes/{name}?recorded={recorded}");
         let answer = observe::get(client, &url).await.ok()?;
         let answer: InspectedVolume = serde_json::from_slice(&answer).ok()?;
 
-        let has_moved = is_built_in && answer.bytes.is_some();
+        let has_moved = self.is_built_in && answer.bytes.is_some();
         if has_moved || answer.recorded_exists != Some(false) {
             return None;
         }
-        Some(format!("the volume {name} of the claim {claim} is missing: {path} does not exist on {node}"))
+        Some(self)
     }
 }
 
-/// Describes each bound volume on one of `nodes` whose data is gone.
+/// Describes each bound volume on one of `nodes` whose data is gone, by node.
 pub(super) async fn missing(
     client: &Client,
     volumes: &[DynamicObject],
     nodes: &[&DynamicObject],
-) -> Vec<String> {
+) -> BTreeMap<String, Vec<String>> {
     let mut checks = Vec::new();
     for volume in volumes {
         if let Some(volume) = LocalVolume::on_one_of(nodes, volume) {
-            checks.push(volume.check(client));
+            checks.push(volume.if_missing(client));
         }
     }
 
     let mut answers =
         pin!(stream::iter(checks).buffer_unordered(CONCURRENT_REQUESTS).take_until(sleep(TIMEOUT)));
-    let mut causes = Vec::new();
+    let mut causes = BTreeMap::<_, Vec<_>>::new();
     while let Some(answer) = answers.next().await {
-        if let Some(cause) = answer {
-            causes.push(cause);
+        if let Some(LocalVolume { claim, node, path, .. }) = answer {
+            causes
+                .entry(node)
+                .or_default()
+                .push(format!("{path}, the volume of the claim {claim}, does not exist"));
         }
     }
-    causes.sort();
+
+    for of_node in causes.values_mut() {
+        of_node.sort();
+    }
     causes
 }
 
@@ -138,10 +145,11 @@ mod tests {
             ("earlier-release", PROVISIONER, "Bound", false),
         ] {
             let volumes = [volume("hangs", "", "Bound"), volume(name, provisioner, phase)];
-            let cause =
-                format!("the volume {name} of the claim shop/data is missing: /v does not exist on one");
-            let expected = if is_missing { vec![cause] } else { Vec::new() };
-            assert_eq!(missing(&client(), &volumes, &[&node]).await, expected, "{provisioner} {phase}");
+            let causes = missing(&client(), &volumes, &[&node]).await;
+
+            let cause = "/v, the volume of the claim shop/data, does not exist";
+            let expected = if is_missing { json!({"one": [cause]}) } else { json!({}) };
+            assert_eq!(json!(causes), expected, "{name} {provisioner} {phase}");
         }
     }
 }
