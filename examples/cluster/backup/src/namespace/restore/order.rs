@@ -2,8 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use kube_api_values::quantity::Quantity;
+use serde_json::Value;
+
 use super::kind::Kind;
-use super::source::Source;
+use super::source::{Source, SourceObject, items};
 
 /// The longest chain of owners that is followed. The bound ends a cycle.
 const MAX_DEPTH: usize = 16;
@@ -96,7 +99,12 @@ pub(super) fn prerequisites(source: &Source, selected: &[usize]) -> Vec<BTreeSet
 
 /// Sorts objects by kind, and moves an owner behind the dependents that its controller could generate.
 fn creation_order(source: &Source, selected: &[usize]) -> Vec<usize> {
-    let mut ranks: Vec<_> = source.objects.iter().map(|saved| Rank { kind: saved.kind, height: 0 }).collect();
+    let mut ranks = Vec::new();
+    for saved in &source.objects {
+        // Admission checks every update of a PVC, so such a LimitRange would keep it from getting its owner.
+        let is_late = saved.kind == Kind::LimitRange && rejects_a_claim(saved, source);
+        ranks.push(Rank { kind: if is_late { Kind::ResourceQuota } else { saved.kind }, height: 0 });
+    }
 
     for _ in 0..MAX_DEPTH {
         for &index in selected {
@@ -112,4 +120,23 @@ fn creation_order(source: &Source, selected: &[usize]) -> Vec<usize> {
     let mut order = selected.to_vec();
     order.sort_by_key(|&index| (ranks[index], source.objects[index].name()));
     order
+}
+
+fn rejects_a_claim(limit_range: &SourceObject, source: &Source) -> bool {
+    let limits = items(limit_range.at("/spec/limits"));
+    let mut claim_limits = limits.iter().filter(|limit| limit["type"] == "PersistentVolumeClaim");
+
+    claim_limits.any(|limit| {
+        let mut sizes = source
+            .of_kind(Kind::Claim)
+            .filter_map(|(_, claim)| storage(claim.at("/spec/resources/requests")));
+        sizes.any(|size| {
+            storage(&limit["min"]).is_some_and(|min| size < min)
+                || storage(&limit["max"]).is_some_and(|max| size > max)
+        })
+    })
+}
+
+fn storage(resources: &Value) -> Option<Quantity> {
+    resources["storage"].as_str()?.parse().ok()
 }

@@ -53,6 +53,8 @@ pub(super) enum MissingData {
     Ambiguous,
     #[error("is still being deleted. Check that its node is up, and repeat the restore")]
     Leaving,
+    #[error("has not been bound to it. See `kubectl describe pvc`")]
+    Unbound,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -28,6 +28,9 @@ pub(super) struct RestoreCommand {
     /// Restore the namespace under this name.
     #[arg(long = "as", value_name = "NAME", requires = "namespace")]
     new_name: Option<String>,
+    /// The administrator's kubeconfig, for --namespace [default: DATA_DIR/admin.kubeconfig].
+    #[arg(long, value_name = "FILE", requires = "namespace")]
+    kubeconfig: Option<PathBuf>,
     /// The age identity file that decrypts the backup.
     #[arg(long, value_name = "FILE")]
     identity: Option<PathBuf>,
@@ -57,6 +60,7 @@ impl RestoreCommand {
             file,
             namespace,
             new_name,
+            kubeconfig,
             identity,
             dry_run,
             force,
@@ -68,7 +72,7 @@ impl RestoreCommand {
 
         if let Some(name) = namespace {
             let source = NamespaceSource { data_dir: dir.data_dir, file, identity, target: target.into() };
-            return NamespaceCommand { source, name, new_name, dry_run }.run().await;
+            return NamespaceCommand { source, name, new_name, kubeconfig, dry_run }.run().await;
         }
 
         let mut procedure = Restore::default();

@@ -1,16 +1,22 @@
 //! Creates an object, and gives a PVC its data.
 
+use std::time::Duration;
+
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use kube::api::{DynamicObject, Patch};
 use kube::{Api, ResourceExt};
 use serde_json::json;
+use tokio::time::{Instant, sleep};
 
 use super::super::kind::Kind;
-use super::super::manifest::{is_blank_default_account, release_allocation};
+use super::super::manifest::{is_blank_default_account, is_default_account, release_allocation};
 use super::super::plan::Action;
 use super::super::volumes::{Data, MissingData, VolumePlan};
 use super::{Executor, Mode, State, patch_params};
 use crate::{ClusterTrash, Error, Result};
+
+const BINDING_TIMEOUT: Duration = Duration::from_secs(30);
+const BINDING_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Executor<'_> {
     pub(super) async fn create(&mut self, index: usize) -> Result<()> {
@@ -57,6 +63,10 @@ impl Executor<'_> {
         }
 
         let mut manifest = self.plan.objects[&index].manifest.clone();
+        if is_default_account(kind, &manifest) && self.api(index).get_opt(self.name(index)).await?.is_some() {
+            return self.use_existing(index, manifest).await;
+        }
+
         let mut released = Vec::new();
         let created = loop {
             match self.api(index).create(&self.post_params(), &manifest).await {
@@ -141,7 +151,29 @@ impl Executor<'_> {
             Data::Leaving => self.report_pending(index, volume, &MissingData::Leaving),
             Data::Missing(cause) => self.report_pending(index, volume, cause),
         }
+
+        let has_volume = matches!(data, Data::Ready | Data::Trashed(_) | Data::Retained { .. });
+        let is_untouched = *data == Data::Ready && self.states.get(&index) == Some(&State::Existing);
+        if has_volume && !is_untouched && !is_dry_run {
+            self.wait_until_bound(index, volume).await?;
+        }
         Ok(())
+    }
+
+    /// Waits for the PV controller, whose writes a LimitRange that is restored later may reject.
+    async fn wait_until_bound(&mut self, index: usize, volume: &str) -> Result<()> {
+        let started = Instant::now();
+        loop {
+            let status = self.claim_of(index, volume).await?.status.unwrap_or_default();
+            if status.phase.as_deref() == Some("Bound") {
+                return Ok(());
+            }
+            if started.elapsed() >= BINDING_TIMEOUT {
+                self.report_pending(index, volume, &MissingData::Unbound);
+                return Ok(());
+            }
+            sleep(BINDING_POLL_INTERVAL).await;
+        }
     }
 
     /// Reports a PVC without data. Its workloads are still created, since their pods wait for it.

@@ -1,5 +1,6 @@
 //! `cluster restore --namespace`, which brings one namespace back into the running cluster.
 
+use std::path::PathBuf;
 use std::sync::Once;
 
 use kube_cluster_backup::{Error, NamespaceRestoreProgress, NamespaceRestoreReport};
@@ -12,6 +13,7 @@ pub(super) struct NamespaceCommand {
     pub(super) source: NamespaceSource,
     pub(super) name: String,
     pub(super) new_name: Option<String>,
+    pub(super) kubeconfig: Option<PathBuf>,
     pub(super) dry_run: bool,
 }
 
@@ -29,8 +31,9 @@ impl NamespaceCommand {
     }
 
     async fn restore(self) -> Result<NamespaceRestoreReport, Failure> {
-        let Self { source, name, new_name, dry_run } = self;
-        let mut restore = ClusterAdminAccess::new(source.data_dir.clone(), None).namespace_restore().await?;
+        let Self { source, name, new_name, kubeconfig, dry_run } = self;
+        let mut restore =
+            ClusterAdminAccess::new(source.data_dir.clone(), kubeconfig).namespace_restore().await?;
         restore.name = new_name;
         restore.dry_run = dry_run;
 
