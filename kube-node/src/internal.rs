@@ -9,4 +9,4 @@ pub use crate::config::settings::settings_yaml_error;
 pub use crate::identity::cluster_info::{ClusterInfo, DiscoveryError};
 pub use crate::identity::{hash::KeyHash, token::BootstrapToken};
 pub use crate::node::VOLUMES_FILL_DISK;
-pub use crate::storage::volumes::{VolumeGuard, with_volume_guard};
+pub use crate::storage::volumes::{TRASH_RETENTION, VolumeGuard, with_volume_guard};

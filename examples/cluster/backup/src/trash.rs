@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use kube::api::{ListParams, PostParams};
 use kube::{Api, Client, ResourceExt};
 use kube_cluster_compose::volumes::FOLDERS;
-use kube_ctrl::localpath::{VolumeLocation, VolumeRecord};
+use kube_ctrl::localpath::{NODE_ANNOTATION, VolumeLocation, VolumeRecord};
 use kube_node::TrashedVolume;
 
 use crate::{Error, Result};
@@ -107,7 +107,7 @@ impl ClusterTrash {
         // Both objects may exist already: after an interruption, or in a cluster that was restored from a backup.
         let existing_volume = volumes.get_opt(name).await?;
         let existing_claim = claims.get_opt(&claim.name_any()).await?;
-        check_unused(name, existing_volume.as_ref(), existing_claim.as_ref())?;
+        check_unused(name, &volume.node, existing_volume.as_ref(), existing_claim.as_ref())?;
 
         let claim = match existing_claim {
             Some(existing) => existing,
@@ -218,9 +218,10 @@ fn reserved_for(volume: &str, claim: &PersistentVolumeClaim) -> PersistentVolume
     claim
 }
 
-/// Fails unless the existing PV and PVC, if any, belong to each other and to the volume `name`.
+/// Fails unless the existing PV and PVC, if any, belong to each other and to the volume `name` on `node`.
 fn check_unused(
     name: &str,
+    node: &str,
     volume: Option<&PersistentVolume>,
     claim: Option<&PersistentVolumeClaim>,
 ) -> Result<()> {
@@ -242,6 +243,15 @@ fn check_unused(
     if claim.is_none_or(|claim| claim.uid() != owner) {
         return Err(Error::Conflict(format!("PV {name} exists, and belongs to another PVC")));
     }
+
+    // Pods would mount another copy than the restored one.
+    if let Some(home) = volume.annotations().get(NODE_ANNOTATION)
+        && home != node
+    {
+        return Err(Error::Conflict(format!(
+            "PV {name} exists, and has its data on {home} instead of {node}"
+        )));
+    }
     Ok(())
 }
 
@@ -261,7 +271,11 @@ mod tests {
         let volume = |uid: &str, deleted: Value| json!({"metadata": {"deletionTimestamp": deleted}, "spec": {"claimRef": {"uid": uid}}});
         let own = claim(json!("v"), Value::Null);
 
+        let mut elsewhere = volume("u", Value::Null);
+        elsewhere["metadata"]["annotations"] = json!({NODE_ANNOTATION: "n2"});
+
         for (volume, claim, refusal) in [
+            (elsewhere, own.clone(), Some("PV v exists, and has its data on n2 instead of n1")),
             (Value::Null, Value::Null, None),
             (Value::Null, own.clone(), None),
             (volume("u", Value::Null), own.clone(), None),
@@ -274,7 +288,7 @@ mod tests {
         ] {
             let volume: Option<PersistentVolume> = from_value(volume).unwrap();
             let claim: Option<PersistentVolumeClaim> = from_value(claim).unwrap();
-            let result = check_unused("v", volume.as_ref(), claim.as_ref());
+            let result = check_unused("v", "n1", volume.as_ref(), claim.as_ref());
             assert_eq!(result.err().map(|error| error.to_string()).as_deref(), refusal);
         }
     }

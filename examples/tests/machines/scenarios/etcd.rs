@@ -114,7 +114,11 @@ fn follower_provisions_volume(cluster: &Cluster) {
     cluster.apply(follower, &pod);
     eventually(|| cluster.kubectl(follower, "exec data -- sh -c 'echo x > /data/marker'"));
 
-    let find_marker = || cluster.network.run(&format!("find {follower}/data/volumes -name marker"));
+    let find_marker = || {
+        cluster
+            .network
+            .run(&format!("find {follower}/data/volumes -name marker -not -path '*/.kube-trash/*'"))
+    };
     assert_ne!(find_marker().unwrap(), "");
 
     cluster.kubectl(follower, "delete pod/data pvc/data --wait=false").unwrap();

@@ -21,7 +21,7 @@
 //! `sized: "true"` gets volumes of the CSI driver [`DRIVER`] instead, which enforce their size and can be raw block volumes; `fsType`
 //! chooses their file system. Other parameters, and PVCs with a data source or a selector, are refused.
 //!
-//! A released volume goes to its node's [trash](VolumeDirectories::move_to_trash), unless its PVC or its StorageClass has
+//! A released volume goes to its node's [trash](VolumeDirectories::move_to_trash), unless it is ephemeral, or its PVC or StorageClass has
 //! [`ERASE_ANNOTATION`].
 
 mod directories;
@@ -32,6 +32,7 @@ mod tests;
 mod view;
 
 pub use directories::{MemoryFolders, ProvisionRequest, VolumeDirectories};
+pub use plan::NODE_ANNOTATION;
 pub(crate) use plan::needs_delayed_binding;
 pub use record::{VolumeLocation, VolumeRecord};
 
@@ -218,8 +219,7 @@ impl LocalPathProvisioner {
     fn is_erased_at_once(&self, volume: &PersistentVolume) -> bool {
         let class = volume.spec.as_ref().and_then(|spec| spec.storage_class_name.as_deref());
         let class = class.and_then(|name| self.classes.get(&Key::cluster(name)));
-        plan::asks_to_erase(&volume.metadata)
-            || class.is_some_and(|class| plan::asks_to_erase(&class.metadata))
+        plan::is_erased_at_once(volume, class.as_deref())
     }
 
     /// Whether this provisioner created a PV, on a node that it is responsible for.

@@ -20,9 +20,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The PV annotation that names the node holding the volume's directory.
-pub(super) const NODE_ANNOTATION: &str = "kube-node/local-path-node";
+pub const NODE_ANNOTATION: &str = "kube-node/local-path-node";
 /// The PV annotation with the path of a sized volume's file. It is only for display.
 const FILE_ANNOTATION: &str = "kube-node/local-path-file";
+/// The PV annotation that stands in for its StorageClass's [`ERASE_ANNOTATION`] once that class is gone.
+const CLASS_ERASES_ANNOTATION: &str = "kube-node/class-erases-on-delete";
 /// The node label that a PV's node affinity matches.
 pub(super) const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 /// The standard external provisioner finalizer, which keeps a PV until its directory is removed.
@@ -121,19 +123,36 @@ pub(super) fn is_deleted_with_retained_data(volume: &PersistentVolume) -> bool {
     has_finalizer && is_deleting && phase(volume) != Some("Bound") && !is_released(volume)
 }
 
-pub(super) fn asks_to_erase(metadata: &ObjectMeta) -> bool {
-    annotation(metadata, ERASE_ANNOTATION) == Some("true")
+fn has_flag(metadata: &ObjectMeta, key: &str) -> bool {
+    annotation(metadata, key) == Some("true")
+}
+
+/// Whether a PVC's data is not to be kept. That of an ephemeral volume is scratch, and would push out the valuable.
+fn claim_asks_to_erase(claim: &PersistentVolumeClaim) -> bool {
+    let mut owners = claim.metadata.owner_references.iter().flatten();
+    let is_ephemeral = owners
+        .any(|owner| owner.controller == Some(true) && owner.api_version == "v1" && owner.kind == "Pod");
+    is_ephemeral || has_flag(&claim.metadata, ERASE_ANNOTATION)
+}
+
+/// Whether a released volume skips the trash. `class` is `None` if it no longer exists.
+pub(super) fn is_erased_at_once(volume: &PersistentVolume, class: Option<&StorageClass>) -> bool {
+    let class_erases = match class {
+        Some(class) => has_flag(&class.metadata, ERASE_ANNOTATION),
+        None => has_flag(&volume.metadata, CLASS_ERASES_ANNOTATION),
+    };
+    class_erases || has_flag(&volume.metadata, ERASE_ANNOTATION)
 }
 
 /// Whether the PV does not yet have its PVC's choice about erasing, which must outlast the PVC. Anybody can name a PV
 /// in a PVC, so only the PV's own counts.
 pub(super) fn needs_erase_annotation(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> bool {
     let is_own_claim = claim_of(volume).is_some_and(|own| own.uid == claim.metadata.uid);
-    is_own_claim && asks_to_erase(&claim.metadata) != asks_to_erase(&volume.metadata)
+    is_own_claim && claim_asks_to_erase(claim) != has_flag(&volume.metadata, ERASE_ANNOTATION)
 }
 
 fn copy_erase_annotation(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Action {
-    let value = annotation(&claim.metadata, ERASE_ANNOTATION);
+    let value = if claim_asks_to_erase(claim) { Some("true") } else { None };
     let body = json!({"metadata": {"uid": volume.metadata.uid, "annotations": {ERASE_ANNOTATION: value}}});
     Patch { target: Target::of(volume), subresource: None, body }.into()
 }
@@ -258,8 +277,11 @@ pub(super) fn build_volume(
         (PROVISIONED_BY.to_owned(), PROVISIONER.to_owned()),
         (NODE_ANNOTATION.to_owned(), node.clone()),
     ]);
-    if asks_to_erase(&claim.metadata) {
+    if claim_asks_to_erase(claim) {
         annotations.insert(ERASE_ANNOTATION.to_owned(), "true".to_owned());
+    }
+    if has_flag(&class.metadata, ERASE_ANNOTATION) {
+        annotations.insert(CLASS_ERASES_ANNOTATION.to_owned(), "true".to_owned());
     }
 
     if is_sized(class) {

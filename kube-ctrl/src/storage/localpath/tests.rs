@@ -192,3 +192,30 @@ fn local_path_record_rebuilds_the_deleted_pv() {
         assert_eq!(record.to_volume(&claim, &location), deleted);
     }
 }
+
+#[test]
+fn local_path_erases_ephemeral_volumes_and_those_of_an_erasing_class() {
+    let keeping = StorageClass::default();
+    let mut erasing = StorageClass::default();
+    erasing.metadata.annotations = Some([(ERASE_ANNOTATION.to_owned(), "true".to_owned())].into());
+
+    let plain = claim("1Gi", json!({}));
+    let mut ephemeral = (*plain).clone();
+    let pod = json!([{"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": "p", "controller": true}]);
+    ephemeral.metadata.owner_references = serde_json::from_value(pod).unwrap();
+
+    // The PVC, its class at the provisioning and at the deletion, and whether the data is erased.
+    for (claim, before, after, expected) in [
+        (&*plain, &keeping, Some(&keeping), false),
+        (&*plain, &keeping, None, false),
+        (&*plain, &keeping, Some(&erasing), true),
+        (&*plain, &erasing, None, true),
+        (&*plain, &erasing, Some(&keeping), false),
+        (&ephemeral, &keeping, Some(&keeping), true),
+    ] {
+        let location =
+            VolumeLocation { volume: "v".into(), node: "n".into(), host: "h".into(), path: "/v".into() };
+        let volume = plan::build_volume(claim, before, &location);
+        assert_eq!(plan::is_erased_at_once(&volume, after), expected, "{volume:?} {after:?}");
+    }
+}

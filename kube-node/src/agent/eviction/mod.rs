@@ -60,11 +60,10 @@ use crate::{
         pod_table::PodTable,
         termination_stages::PodTerminationTracker,
     },
-    storage::volumes::LocalVolumeTracker,
+    storage::volumes::{LocalVolumeTracker, Trash},
 };
 
 pub(super) use stats_provider::{EvictionStatsProvider, HostStatsProvider};
-pub(super) use trash::TrashCollector;
 
 /// The capacity of the channel that carries eviction requests to the pod workers.
 pub(super) const QUEUE_CAPACITY: usize = 16;
@@ -108,7 +107,7 @@ pub(super) struct EvictionManager {
     pub(super) images: ImageReclaimer,
     pub(super) volumes: LocalVolumeTracker,
     /// `None` on a node without local volumes.
-    pub(super) trash: Option<Box<TrashCollector>>,
+    pub(super) trash: Option<Trash>,
     pub(super) ownership: PodOwnershipRecords,
     pub(super) requests: mpsc::Sender<EvictionRequest>,
     pub(super) pressures: watch::Sender<NodePressure>,
@@ -141,7 +140,7 @@ impl EvictionManager {
     pub(super) async fn run(self) {
         match &self.trash {
             Some(trash) => {
-                Box::pin(futures::future::join(trash.run(), self.monitor_thresholds())).await;
+                Box::pin(futures::future::join(self.collect_trash(trash), self.monitor_thresholds())).await;
             }
             None => self.monitor_thresholds().await,
         }
@@ -213,7 +212,10 @@ impl EvictionManager {
 
     /// Updates the node's pressure conditions, and returns the resource to reclaim.
     async fn check_thresholds(&self, state: &mut EvictionState) -> Option<StarvedResource> {
-        state.signals = self.read_signals(state.group).await;
+        state.signals = match (&self.trash, state.group) {
+            (Some(trash), SignalGroup::Disk) => self.read_signals_after_erasing(trash).await,
+            _ => self.stats.read_signals(state.group).await,
+        };
         let (conditions, starved) = state.thresholds.evaluate(&self.config, &state.signals, self.clock.now());
         state.conditions = conditions;
         self.publish_conditions(state);
@@ -223,23 +225,6 @@ impl EvictionManager {
             starved.filesystem = starved.filesystem.with_layers_on_node_fs();
         }
         Some(starved)
-    }
-
-    /// Reads the signals, after erasing as many deleted volumes as a short disk needs. Those must cause neither an
-    /// eviction nor `DiskPressure`, which would keep new pods away for minutes.
-    async fn read_signals(&self, group: SignalGroup) -> SignalObservations {
-        let mut signals = self.stats.read_signals(group).await;
-        let (Some(collector), SignalGroup::Disk) = (&self.trash, group) else { return signals };
-
-        let mut has_freed = true;
-        while has_freed && !trash::thresholds_met(&self.config, &signals).is_empty() {
-            has_freed = tokio::time::timeout(DISK_CLEANUP_TIMEOUT.unsigned_abs(), collector.collect())
-                .await
-                .unwrap_or(false);
-            // The periodic collection may have freed space too.
-            signals = self.stats.read_signals(group).await;
-        }
-        signals
     }
 
     /// Publishes the conditions of one loop, and keeps those of the other.

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::Kubelet;
 use crate::{
     agent::{
-        eviction::{EvictionManager, EvictionRequest, HostStatsProvider, TrashCollector},
+        eviction::{EvictionManager, EvictionRequest, HostStatsProvider},
         graceful_shutdown::{ShutdownManager, ShutdownRequest},
         images::{ImageGcManager, ImageReclaimer},
     },
@@ -26,7 +26,7 @@ use crate::{
         events::KubeletEventRecorder, objects::ReferencedObjectManager, pod_data::PodDataLimiter,
         termination_stages::PodTerminationTracker,
     },
-    storage::volumes::{LocalVolumeTracker, VolumeManager},
+    storage::volumes::{LocalVolumeTracker, LocalVolumes, VolumeManager},
     worker::PodWorkerContext,
 };
 
@@ -137,11 +137,6 @@ impl Kubelet {
         images: ImageReclaimer,
         requests: mpsc::Sender<EvictionRequest>,
     ) -> EvictionManager {
-        let trash = self.local.as_ref().map(|local| {
-            let config = Arc::clone(&self.config);
-            Box::new(TrashCollector::new(local.trash(), config, self.clock, context.events.clone()))
-        });
-
         EvictionManager {
             stats: Box::new(HostStatsProvider::new(context, self.table.clone())),
             runtime: Arc::clone(&self.runtime),
@@ -153,7 +148,7 @@ impl Kubelet {
             table: self.table.clone(),
             images,
             volumes: context.local_volumes.clone(),
-            trash,
+            trash: self.local.as_ref().map(LocalVolumes::trash),
             ownership: context.ownership.clone(),
             requests,
             pressures: node.pressures.clone(),

@@ -167,5 +167,15 @@ async fn as_root_trash_gives_way_to_new_image_and_to_full_disk() {
     let path = local.path("full").unwrap();
     io::copy(&mut io::repeat(0), &mut fs::File::create(path.join("big")).unwrap()).unwrap_err();
     local.move_to_trash("full", Value::Null, clock.now()).await.unwrap();
+    assert_eq!(trashed(&local).await, ["third", "full"]);
+
+    for name in ["third", "full"] {
+        local.purge_from_trash(name).await.unwrap();
+    }
+    local.create(&NewVolume::new("last", 0)).await.unwrap();
+    let path = local.path("last").unwrap();
+    io::copy(&mut io::repeat(0), &mut fs::File::create(path.join("big")).unwrap()).unwrap_err();
+    local.move_to_trash("last", Value::Null, clock.now()).await.unwrap();
     assert!(!path.exists(), "a deletion must be able to free a full disk");
+    assert_eq!(trashed(&local).await, [""; 0]);
 }

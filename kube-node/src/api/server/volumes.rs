@@ -31,12 +31,16 @@ impl VolumeRequest {
         match *method {
             Method::PUT => Self::Create(parameters),
             Method::DELETE => Self::Delete(parameters),
-            _ => match parameters.into_iter().find(|(key, _)| key == "path" || key == "recorded") {
-                Some((key, path)) if key == "path" => Self::Resolve(path.into()),
-                recorded => Self::Inspect(recorded.map(|(_, path)| path.into())),
+            _ => match path_parameter(&parameters, "path") {
+                Some(path) => Self::Resolve(path),
+                None => Self::Inspect(path_parameter(&parameters, "recorded")),
             },
         }
     }
+}
+
+fn path_parameter(parameters: &[(String, String)], name: &str) -> Option<PathBuf> {
+    parameters.iter().find(|(key, _)| key == name).map(|(_, path)| path.into())
 }
 
 pub(super) async fn handle(

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use crate::Result;
 
 /// Decides which data a node may use and delete, when its directories can have been moved or copied. A
-/// PersistentVolume cannot tell: its path is absolute and immutable. Both methods may block, and may be called again
+/// PersistentVolume cannot tell: its path is absolute and immutable. All methods may block, and may be called again
 /// at any time.
 pub trait VolumeGuard: Debug + Send + Sync {
     /// Returns the directory to mount for the provisioned volume `name`, whose PersistentVolume has the path
@@ -21,4 +21,7 @@ pub trait VolumeGuard: Debug + Send + Sync {
     /// # Errors
     /// An error keeps the data.
     fn release(&self, name: &str, path: &Path) -> Result<()>;
+
+    /// Returns whether the deleted volumes in a directory of volumes are this node's to restore and erase.
+    fn owns(&self, dir: &Path) -> bool;
 }

@@ -76,8 +76,8 @@ pub(crate) use plugins::StoragePlugins;
 pub(crate) use propagation::propagation_warning;
 pub use provisioned::LocalVolumes;
 pub(crate) use tracker::{LocalVolumeTracker, StoppedVolume, TrackedVolume, VolumeShortage, capacity_bytes};
-pub use trash::TrashedVolume;
 pub(crate) use trash::{EraseCause, ErasedVolume, Trash};
+pub use trash::{TRASH_RETENTION, TrashedVolume};
 pub(crate) use usage::{
     csi_volume_stats, ephemeral_volume_paths, is_ephemeral_storage, measured_volume_paths,
 };

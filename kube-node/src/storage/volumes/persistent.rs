@@ -74,7 +74,7 @@ impl VolumeFolders {
     pub async fn make(&self, name: &str) -> Result<PathBuf> {
         let dir = self.dir.clone();
         let path = self.locate(name).await?;
-        self.record(name).await?;
+        self.mark(name).await?;
         blocking(move || {
             create_kubelet_dir(&dir).map_err(io("create", &dir))?;
             local::create_volume_dir(&path, None)?;
@@ -90,10 +90,10 @@ impl VolumeFolders {
     /// I/O failure or if something is mounted inside the volume.
     pub async fn remove(&self, name: &str) -> Result<()> {
         let path = self.locate(name).await?;
-        let record = record_path(&path);
+        let mark = mark_path(&path);
         blocking(move || {
             SafeDir::remove_path(&path).map_err(io("remove", &path))?;
-            SafeDir::remove_path(&record).map_err(io("remove", &record))
+            SafeDir::remove_path(&mark).map_err(io("remove", &mark))
         })
         .await
     }
@@ -123,8 +123,8 @@ impl VolumeFolders {
         blocking(move || guard.release(&name, &path)).await
     }
 
-    /// Records a volume that is about to be created, with an empty file. An entry that exists already is not claimed.
-    pub(super) async fn record(&self, name: &str) -> Result<()> {
+    /// Marks a volume that is about to be created, with an empty file. An entry that exists already is not claimed.
+    pub(super) async fn mark(&self, name: &str) -> Result<()> {
         if is_generated(name) {
             return Ok(());
         }
@@ -145,15 +145,15 @@ impl VolumeFolders {
         if is_generated(&path.file_name().unwrap_or_default().to_string_lossy()) {
             return Ok(());
         }
-        let record = record_path(path);
-        std::fs::write(&record, "").map_err(io("create", &record))
+        let mark = mark_path(path);
+        std::fs::write(&mark, "").map_err(io("create", &mark))
     }
 
     /// Returns whether an entry was created here, or has a name that provisioners generate.
     pub(super) async fn is_volume(path: &Path) -> Result<bool> {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let record = record_path(path);
-        Ok(is_generated(&name) || blocking(move || Ok(record.exists())).await?)
+        let mark = mark_path(path);
+        Ok(is_generated(&name) || blocking(move || Ok(mark.exists())).await?)
     }
 
     pub(super) fn dirs(&self) -> impl Iterator<Item = &PathBuf> {
@@ -199,7 +199,7 @@ fn only_existing(candidates: Vec<PathBuf>) -> Result<Option<PathBuf>> {
     Ok(found.map(|(path, _)| path))
 }
 
-fn record_path(volume: &Path) -> PathBuf {
+fn mark_path(volume: &Path) -> PathBuf {
     // Neither a volume nor its temporary file starts with two dots.
     volume.with_file_name(format!("..{}", volume.file_name().unwrap_or_default().display()))
 }

@@ -1,6 +1,6 @@
 //! Deletes local volumes, at once or by way of the trash.
 
-use std::{io::ErrorKind, path::PathBuf};
+use std::path::PathBuf;
 
 use jiff::Timestamp;
 use serde_json::Value;
@@ -9,15 +9,15 @@ use super::{LocalVolumeBacking, LocalVolumes, image};
 use crate::{
     Error, Result, VolumeFolders,
     host::blocking::blocking,
-    storage::volumes::{Trash, TrashedVolume, manager::io},
+    storage::volumes::{Trash, TrashedVolume, trash::Added},
 };
 
 impl LocalVolumes {
     /// Deletes a volume, but keeps its data and `record` for three days from `now`. Succeeds if the volume does not
-    /// exist. On a disk that has no room even for the record, the data is erased at once.
+    /// exist. If the disk has no room for the record, and no older volume to give up, the data is erased at once.
     ///
     /// The [`Kubelet`](crate::Kubelet) that has these volumes erases them when their time is up, and the oldest ones
-    /// earlier if their disk reaches an eviction threshold. So does a new image that needs their space.
+    /// earlier if their disk runs short. So does a new image that needs their space.
     ///
     /// # Errors
     /// [`Error::Conflict`] if the volume is staged, or was not created as a volume.
@@ -25,14 +25,10 @@ impl LocalVolumes {
         let _guard = self.locks.lock(&name.to_owned()).await;
         let Some(path) = self.find_deletable(name).await? else { return Ok(()) };
 
-        blocking(move || match Trash::add(&path, &record, now) {
-            Err(error) if error.kind() == ErrorKind::StorageFull => {
-                tracing::warn!(path = %path.display(), "the disk is full, so a deleted volume is not kept");
-                Ok(())
-            }
-            moved => moved.map_err(io("set aside", &path)),
-        })
-        .await?;
+        let trash = self.trash();
+        if blocking(move || trash.add(&path, &record, now)).await? == Added::NoSpace {
+            tracing::warn!(volume = name, "the disk is full, so a deleted volume is not kept");
+        }
 
         // Unless the disk was full, only the mark of a volume is left.
         self.folders.remove(name).await

@@ -250,10 +250,10 @@ impl VolumeProvisioner for LocalVolumes {
         };
 
         self.make_room(self.path(name)?, bytes).await?;
-        self.folders.record(name).await?;
+        self.folders.mark(name).await?;
         let fs_type = if volume.block { None } else { Some(volume.fs_type.as_str()) };
         if let Err(error) = image::create(self.path(name)?, bytes, fs_type).await {
-            // A record that cannot be removed is harmless.
+            // A mark that cannot be removed is harmless.
             let _ = self.folders.remove_if_volume(name).await;
             return Err(error);
         }

@@ -3,6 +3,7 @@
 use std::{
     fs,
     io::ErrorKind,
+    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
 
@@ -13,7 +14,7 @@ use kube_node_host::{
 };
 use serde_json::Value;
 
-use super::RESERVED_NAME;
+use super::{RESERVED_NAME, is_out_of_space, rename_durably};
 use crate::{Result, storage::volumes::manager::io};
 
 /// The reason for erasing a deleted volume.
@@ -97,7 +98,7 @@ impl TrashEntry {
         self.dir().join("data")
     }
 
-    pub(super) fn record(&self) -> PathBuf {
+    fn record(&self) -> PathBuf {
         self.dir().join("record.json")
     }
 
@@ -107,6 +108,14 @@ impl TrashEntry {
 
     pub(super) fn has_data(&self) -> bool {
         self.data().symlink_metadata().is_ok()
+    }
+
+    /// Creates the entry, and moves the volume at `path` into it.
+    pub(super) fn fill(&self, path: &Path, record: &Value) -> std::io::Result<()> {
+        // The data is world-writable, as a pod may run as any user.
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(self.dir())?;
+        kube_shared_base::file::replace_durably(&self.record(), 0o600, record.to_string().as_bytes())?;
+        rename_durably(path, &self.data())
     }
 
     /// Returns null for a damaged record, which must not hide the data.
@@ -124,12 +133,12 @@ impl TrashEntry {
         let kept = self.dir();
         let erased = Self { erased: Some(cause), ..self };
 
-        match super::rename_durably(&kept, &erased.dir()) {
+        match rename_durably(&kept, &erased.dir()) {
             Ok(()) => {}
             // A full disk may have no room for the new name, but the record's block is enough.
-            Err(error) if error.kind() == ErrorKind::StorageFull => {
+            Err(error) if is_out_of_space(&error) => {
                 fs::remove_file(kept.join("record.json")).map_err(io("erase", &kept))?;
-                super::rename_durably(&kept, &erased.dir()).map_err(io("erase", &kept))?;
+                rename_durably(&kept, &erased.dir()).map_err(io("erase", &kept))?;
             }
             Err(error) => return Err(io("erase", &kept)(error)),
         }

@@ -17,8 +17,9 @@ mod tests;
 use std::{
     fs,
     io::ErrorKind,
-    os::unix::fs::{DirBuilderExt, MetadataExt},
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use jiff::{SignedDuration, Timestamp};
@@ -26,16 +27,19 @@ use kube_node_host::usage::DirUsage;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{VolumeFolders, manager::io};
-use crate::{Error, Result, host::availability::disk_availability};
+use super::{VolumeFolders, VolumeGuard, manager::io};
+use crate::{
+    Error, Result,
+    host::availability::{Availability, disk_availability},
+};
 pub(crate) use entry::EraseCause;
 use entry::TrashEntry;
 
 /// The trash's name without its leading dot. A volume of this name would use the trash as its temporary directory.
 pub(super) const RESERVED_NAME: &str = "kube-trash";
 /// How long a deleted volume is kept.
-const RETENTION: SignedDuration = SignedDuration::from_hours(3 * 24);
-/// The number of volumes that a node keeps, which bounds the cost of listing them.
+pub const TRASH_RETENTION: SignedDuration = SignedDuration::from_hours(3 * 24);
+/// The number of volumes that a directory keeps, which bounds the cost of listing them.
 const MAX_VOLUMES: usize = 10_000;
 
 /// A deleted volume whose data is still on its node.
@@ -68,24 +72,59 @@ pub(crate) struct ErasedVolume {
 #[derive(Clone, Debug)]
 pub(crate) struct Trash {
     volume_dirs: Vec<PathBuf>,
+    guard: Option<Arc<dyn VolumeGuard>>,
 }
 
 impl Trash {
     pub(crate) fn of(folders: &VolumeFolders) -> Self {
-        Self { volume_dirs: folders.dirs().cloned().collect() }
+        Self { volume_dirs: folders.dirs().cloned().collect(), guard: folders.guard.clone() }
     }
 
-    /// Moves the volume at `path` into the trash beside it.
-    pub(super) fn add(path: &Path, record: &Value, now: Timestamp) -> std::io::Result<()> {
+    /// Returns the trash of each directory, so that one broken disk need not hold up the others. Does not block.
+    pub(crate) fn split(&self) -> Vec<Self> {
+        self.volume_dirs.iter().map(|dir| Self { volume_dirs: vec![dir.clone()], ..self.clone() }).collect()
+    }
+
+    pub(crate) fn join(mut self, other: Self) -> Self {
+        self.volume_dirs.extend(other.volume_dirs);
+        self
+    }
+
+    /// Returns the part of the trash that is on the disk with this free space and capacity.
+    pub(crate) fn on_disk(mut self, disk: Availability) -> Self {
+        self.volume_dirs.retain(|dir| disk_availability(dir).bytes.is_same_filesystem(disk));
+        self
+    }
+
+    pub(crate) fn volume_dirs(&self) -> &[PathBuf] {
+        &self.volume_dirs
+    }
+
+    pub(crate) fn is_empty(&self) -> Result<bool> {
+        Ok(self.entries()?.is_empty())
+    }
+
+    /// Moves the volume at `path` into the trash beside it. On a full disk, older volumes make room for its record.
+    pub(super) fn add(&self, path: &Path, record: &Value, now: Timestamp) -> Result<Added> {
+        let same_disk = self.clone().on_disk(disk_availability(path).bytes);
         let entry = TrashEntry::for_volume(path, now);
-        // The data is world-writable, as a pod may run as any user.
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(entry.dir())?;
         if entry.has_data() {
-            return Err(ErrorKind::AlreadyExists.into());
+            return Err(Error::Conflict(format!("{} exists already", entry.data().display())));
         }
 
-        kube_shared_base::file::replace_durably(&entry.record(), 0o600, record.to_string().as_bytes())?;
-        rename_durably(path, &entry.data())
+        loop {
+            let Err(error) = entry.fill(path, record) else { return Ok(Added::Kept) };
+            if !entry.has_data() {
+                entry.remove()?;
+            }
+
+            if entry.has_data() || !is_out_of_space(&error) {
+                return Err(io("set aside", path)(error));
+            }
+            if !same_disk.erase_oldest(DirUsage { bytes: 1, files: 1 })? {
+                return Ok(Added::NoSpace);
+            }
+        }
     }
 
     /// Returns the volumes that can be restored, oldest first.
@@ -150,27 +189,25 @@ impl Trash {
         Ok(())
     }
 
-    /// Returns the directories of volumes, which may be on different disks.
-    pub(crate) fn volume_dirs(&self) -> &[PathBuf] {
-        &self.volume_dirs
-    }
-
-    /// Erases the oldest volumes on the disk of `dir`, until they add up to `shortage` or none is left. Returns whether
-    /// any was erased.
-    pub(crate) fn relieve(&self, dir: &Path, shortage: DirUsage) -> Result<bool> {
+    /// Erases the oldest volumes, until they add up to `shortage` or none is left. Returns whether any was erased.
+    pub(crate) fn erase_oldest(&self, shortage: DirUsage) -> Result<bool> {
         let mut has_erased = false;
-        for entry in self.oldest_that_free(dir, shortage)?.entries {
+        for entry in self.oldest_that_free(shortage)?.entries {
             has_erased |= erase_or_warn(entry, EraseCause::DiskShort);
         }
         Ok(has_erased)
     }
 
-    /// Erases the oldest volumes on the disk of `dir`, so that `bytes` more fit there. Erases none if they would still
+    /// Erases the oldest volumes on the disk of `path`, so that `bytes` more fit there. Erases none if they would still
     /// not fit, since anybody can claim a petabyte.
-    pub(super) fn make_room(&self, dir: &Path, bytes: u64) -> Result<()> {
-        let missing = bytes.saturating_sub(disk_availability(dir).bytes.available);
-        let selection = self.oldest_that_free(dir, DirUsage { bytes: missing, files: 0 })?;
+    pub(super) fn make_room(self, path: &Path, bytes: u64) -> Result<()> {
+        let disk = disk_availability(path).bytes;
+        let shortage = DirUsage { bytes: bytes.saturating_sub(disk.available), files: 0 };
+        if shortage.bytes == 0 {
+            return Ok(());
+        }
 
+        let selection = self.on_disk(disk).oldest_that_free(shortage)?;
         if selection.is_enough {
             for entry in selection.entries {
                 erase_or_warn(entry, EraseCause::DiskShort);
@@ -192,17 +229,15 @@ impl Trash {
         Ok(erased)
     }
 
-    fn oldest_that_free(&self, dir: &Path, shortage: DirUsage) -> Result<Selection> {
+    fn oldest_that_free(&self, shortage: DirUsage) -> Result<Selection> {
         let mut entries = Vec::new();
         let mut freed = DirUsage::default();
         let mut candidates = self.kept()?.into_iter();
 
         while freed.bytes < shortage.bytes || freed.files < shortage.files {
             let Some(entry) = candidates.next() else { return Ok(Selection { entries, is_enough: false }) };
-            if is_on_same_disk(&entry.dir(), dir) {
-                freed = freed + entry.usage();
-                entries.push(entry);
-            }
+            freed = freed + entry.usage();
+            entries.push(entry);
         }
         Ok(Selection { entries, is_enough: true })
     }
@@ -226,13 +261,26 @@ impl Trash {
         for dir in &self.volume_dirs {
             // Two paths may lead to the same directory.
             let id = dir.metadata().map(|found| (found.dev(), found.ino())).ok();
-            if !seen.contains(&id) {
-                seen.push(id);
-                entries.extend(TrashEntry::all_in(dir)?);
+            if seen.contains(&id) {
+                continue;
+            }
+            seen.push(id);
+
+            let found = TrashEntry::all_in(dir)?;
+            if !found.is_empty() && self.guard.as_ref().is_none_or(|guard| guard.owns(dir)) {
+                entries.extend(found);
             }
         }
         Ok(entries)
     }
+}
+
+/// The outcome of [`Trash::add`].
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Added {
+    Kept,
+    /// The disk is full, and the volume is where it was.
+    NoSpace,
 }
 
 /// The volumes to erase for a shortage.
@@ -242,7 +290,7 @@ struct Selection {
 }
 
 fn expiry_of(entry: &TrashEntry) -> Timestamp {
-    entry.deleted_at.checked_add(RETENTION).unwrap_or(Timestamp::MAX)
+    entry.deleted_at.checked_add(TRASH_RETENTION).unwrap_or(Timestamp::MAX)
 }
 
 /// Returns whether the volume was erased. One that cannot be must not hold up the others.
@@ -257,8 +305,8 @@ fn erase_or_warn(entry: TrashEntry, cause: EraseCause) -> bool {
     }
 }
 
-fn is_on_same_disk(first: &Path, second: &Path) -> bool {
-    disk_availability(first).bytes.is_same_filesystem(disk_availability(second).bytes)
+fn is_out_of_space(error: &std::io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }
 
 /// Renames such that a power loss cannot take the rename back, after the API has been told of it.

@@ -121,11 +121,12 @@ async fn trash_erases_only_the_oldest_that_a_shortage_needs() {
     }
 
     let shortage = DirUsage { bytes: MIB + MIB / 2, files: 0 };
-    assert!(node.trash.relieve(node.root.path(), shortage).unwrap());
+    assert!(node.trash.erase_oldest(shortage).unwrap());
     assert_eq!(node.names(), ["b"]);
 
-    assert!(!node.trash.relieve(Path::new("/proc"), shortage).unwrap(), "that is another disk");
-    assert!(node.trash.relieve(node.root.path(), DirUsage { bytes: 0, files: 1000 }).unwrap());
+    let other_disk = node.trash.clone().on_disk(Availability { available: 1, capacity: 2 });
+    assert!(!other_disk.erase_oldest(shortage).unwrap());
+    assert!(node.trash.erase_oldest(DirUsage { bytes: 0, files: 1000 }).unwrap());
     assert_eq!(node.erased().len(), 3);
 }
 
@@ -165,4 +166,32 @@ async fn trash_purges_every_copy_of_a_volume() {
     node.local.purge_from_trash("db").await.unwrap();
     assert_eq!(node.names(), ["other"]);
     assert!(node.local.purge_from_trash("db").await.unwrap_err().is_not_found());
+}
+
+#[tokio::test]
+async fn trash_in_another_nodes_directory_is_left_alone() {
+    #[derive(Debug)]
+    struct OwnsNothing;
+
+    impl VolumeGuard for OwnsNothing {
+        fn resolve(&self, _: &str, recorded: &Path, _: Option<&Path>) -> Result<PathBuf> {
+            Ok(recorded.to_owned())
+        }
+
+        fn release(&self, _: &str, _: &Path) -> Result<()> {
+            Ok(())
+        }
+
+        fn owns(&self, _: &Path) -> bool {
+            false
+        }
+    }
+
+    let node = Node::new();
+    node.delete("db", hour(0)).await;
+
+    let copy = Trash { guard: Some(Arc::new(OwnsNothing)), ..node.trash.clone() };
+    copy.erase_expired(hour(100)).unwrap();
+    assert_eq!(copy.list().unwrap(), []);
+    assert_eq!(node.names(), ["db"]);
 }

@@ -191,7 +191,8 @@ pub(super) fn volumes(facts: &RestorePlanInput, inventory: &NodeAndVolumeInvento
     if !without_data.is_empty() {
         let heading = format!(
             "these PersistentVolumes of this node have no data on it; before the start, copy it to {} or the \
-             --local-storage-path",
+             --local-storage-path, unless it was deleted in the last three days: then run `cluster volume restore` \
+             after the start",
             local_storage::default_path(&inventory.data_dir).display()
         );
         notes.push(format_list(&heading, &without_data));

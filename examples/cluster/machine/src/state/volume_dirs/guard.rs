@@ -46,6 +46,10 @@ impl VolumeGuard for VolumeDirs {
         VolumeDirsRecord::set_conflict(&self.data_dir, name, None);
         Ok(())
     }
+
+    fn owns(&self, dir: &Path) -> bool {
+        other_owner(dir, &self.data_dir).is_none()
+    }
 }
 
 impl VolumeDirs {

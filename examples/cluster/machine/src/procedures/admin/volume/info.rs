@@ -1,12 +1,12 @@
 //! Reads the location of a volume's data from its PersistentVolume.
 
 use kube_cluster_programs::table::format_table;
+pub(super) use kube_ctrl::localpath::NODE_ANNOTATION;
 use kube_ctrl::localpath::{DRIVER, PROVISIONER};
 use serde_json::Value;
 
 pub(crate) const HOSTNAME: &str = "kubernetes.io/hostname";
-/// The provisioner's annotations for a volume's node, and for the file of a sized volume.
-pub(super) const NODE_ANNOTATION: &str = "kube-node/local-path-node";
+/// The provisioner's annotation for the file of a sized volume.
 pub(super) const FILE_ANNOTATION: &str = "kube-node/local-path-file";
 
 /// A PersistentVolume, and the location of its data.
