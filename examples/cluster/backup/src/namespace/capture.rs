@@ -36,13 +36,19 @@ impl From<kube_store::Error> for CaptureError {
     }
 }
 
-/// Returns a store with the stored bytes of a `terminating` Namespace, its objects, their volumes and their CRDs.
-/// Returns `None` if no volume's data outlives the namespace.
+/// The stored bytes of a Namespace, its objects, their volumes and their CRDs.
+pub(super) struct NamespaceCopy {
+    pub(super) store: Arc<dyn Store>,
+    /// The memory that it takes.
+    pub(super) bytes: u64,
+}
+
+/// Copies a `terminating` Namespace. Returns `None` if no volume's data outlives the namespace.
 pub(super) async fn capture(
     objects: &mut StoredObjects,
     terminating: &KeyValue,
     limit: u64,
-) -> Result<Option<Arc<dyn Store>>, CaptureError> {
+) -> Result<Option<NamespaceCopy>, CaptureError> {
     let (active, revision) = before_deletion(objects, terminating).await?;
     let namespace = object_name(&active.key);
     let mut capture = Capture { objects, namespace, revision, copy: scratch_store()?, bytes: 0, limit };
@@ -53,7 +59,7 @@ pub(super) async fn capture(
         capture.add_key(format!("{VOLUMES}{name}")).await?;
     }
     capture.add_objects().await?;
-    Ok(Some(capture.copy))
+    Ok(Some(NamespaceCopy { store: capture.copy, bytes: capture.bytes }))
 }
 
 /// Walks back through a Namespace's versions. Returns the last active one, and the last revision at which it was so.

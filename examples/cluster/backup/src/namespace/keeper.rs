@@ -1,33 +1,28 @@
 //! Watches for namespaces whose deletion begins, and writes a file for each that had volumes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::DirBuilder;
-use std::io;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::{Client, Resource, ResourceExt};
-use kube_ctrl_informer::events::{EventRecord, Recorder, Severity};
-use kube_shared_base::{Clock, Outage, bounded};
+use kube_ctrl_informer::events::Recorder;
+use kube_node::internal::TRASH_RETENTION;
+use kube_shared_base::{Clock, Outage};
 use kube_store::bytes::Bytes;
 use kube_store::tokio_util::sync::CancellationToken;
-use kube_store::{EventKind, KeyValue, Revision, Store, WatchRequest, snapshot};
+use kube_store::{EventKind, KeyValue, Revision, Store, WatchRequest};
 use tokio::time::sleep;
 
 use super::capture::{CaptureError, capture};
-use super::kept::{self, RETENTION};
-use super::stored_objects::{ARCHIVED_KEYS, MAX_KEY_FILE_BYTES, StoredObjects};
+use super::kept;
+use super::stored_objects::{ARCHIVED_KEYS, StoredObjects};
 use super::stored_resource::{NAMESPACES, object_name};
-use crate::internal::PartialFile;
-use crate::restore::run_blocking;
-use crate::{Backup, Error, Recipient, Result};
+use super::writer::{Deletion, FileWriter};
+use crate::Recipient;
 
-const COMPONENT: &str = "namespace-keeper";
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 const EXPIRY_INTERVAL: Duration = Duration::from_hours(1);
 /// A namespace is copied in memory, and may take one part in this many of it.
@@ -38,6 +33,7 @@ const MAX_NAMESPACE_BYTES: u64 = 256 << 20;
 ///
 /// It reads them from the store's history, so a deletion never waits for it. The file has the format of a backup, and
 /// values that are encrypted at rest stay so. A failure is logged, and recorded as the Event `NamespaceNotKept`.
+/// A failed write is retried for an hour. A file that has to go early gets the Event `KeptNamespaceEvicted`.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct NamespaceKeeper {
@@ -52,7 +48,8 @@ pub struct NamespaceKeeper {
     /// The API server's EncryptionConfiguration. Each file gets a copy, because keys are rotated away. One outside the
     /// data directory is copied only if there are recipients. Default: `pki/encryption.yaml`, if it exists.
     pub encryption_config: PathBuf,
-    /// The limit for one namespace, in bytes. Default: a 16th of the machine's memory, at most 256 MiB.
+    /// The limit for one namespace, and for all that wait for a retry, in bytes.
+    /// Default: a 16th of the machine's memory, at most 256 MiB.
     pub max_namespace_bytes: u64,
     /// The clock by which files expire. Default: the system's.
     pub clock: Clock,
@@ -80,92 +77,34 @@ impl NamespaceKeeper {
     /// Runs until it is dropped. `store` is that of a started API server, and `client` writes Events.
     pub async fn run(self, store: Arc<dyn Store>, client: Client) {
         let (events, event_writer) = Recorder::new(client, self.clock);
-        let watch =
-            DeletionWatch { keeper: &self, store, events, next_revision: 1, handled: BTreeMap::new() };
+        let (writer, retries) = FileWriter::new(&self, events);
+        let watch = DeletionWatch {
+            keeper: &self,
+            store,
+            writer: &writer,
+            next_revision: 1,
+            handled: BTreeMap::new(),
+        };
+
         let expire_forever = async {
             loop {
-                self.expire().await;
+                writer.expire().await;
                 sleep(EXPIRY_INTERVAL).await;
             }
         };
-        tokio::join!(watch.run(), expire_forever, event_writer.run(CancellationToken::new()));
+        tokio::join!(
+            watch.run(),
+            writer.run_retries(retries),
+            expire_forever,
+            event_writer.run(CancellationToken::new())
+        );
     }
-
-    async fn expire(&self) {
-        let dir = self.backup_dir.clone();
-        let now = self.clock.now();
-        if let Err(error) = run_blocking(&self.backup_dir, move || kept::expire(&dir, now)).await {
-            tracing::warn!(%error, "failed to delete the objects of expired namespaces; trying again in an hour");
-        }
-    }
-
-    /// Writes the file of a `deletion` from the store that holds its copy.
-    async fn write(&self, deletion: &Deletion, copy: Arc<dyn Store>) -> Result<PathBuf> {
-        let data_dir = self.data_dir.clone();
-        let create = move || PartialFile::create(&data_dir).map_err(Error::io_at(&data_dir));
-        let partial = run_blocking(&self.data_dir, create).await?;
-        let file = partial.as_file().try_clone().map_err(Error::io_at(partial.path()))?;
-        snapshot::save_current(&*copy, file).await.map_err(|error| match error {
-            // The store's own text would claim that the cluster's writes have stopped.
-            kube_store::Error::Storage(cause) => Error::io_at(&self.data_dir)(io::Error::other(cause)),
-            error => error.into(),
-        })?;
-        drop(copy);
-
-        let keeper = self.clone();
-        let deletion = deletion.clone();
-        run_blocking(&self.backup_dir, move || keeper.write_archive(&deletion, &partial)).await
-    }
-
-    fn write_archive(&self, deletion: &Deletion, snapshot: &PartialFile) -> Result<PathBuf> {
-        let dir = self.backup_dir.join(kept::DIRECTORY);
-        DirBuilder::new().recursive(true).mode(0o700).create(&dir).map_err(Error::io_at(&dir))?;
-        let suffix = if self.recipients.is_empty() { "" } else { ".age" };
-        let path = dir.join(format!("{}{suffix}", deletion.file_name));
-
-        let mut backup = Backup::new(&self.data_dir, &self.node, deletion.began);
-        backup.recipients.clone_from(&self.recipients);
-        match backup.write_archive(Some(&deletion.namespace), &self.key_files()?, snapshot.path(), &path) {
-            Ok(_) => Ok(path),
-            // Another node that shares the directory was faster.
-            Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::AlreadyExists => Ok(path),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Returns the EncryptionConfiguration by its name in the archive.
-    fn key_files(&self) -> Result<BTreeMap<String, Vec<u8>>> {
-        // Keys that a user stores apart from the data must not appear in the clear beside it.
-        let path = &self.encryption_config;
-        if !path.starts_with(&self.data_dir) && self.recipients.is_empty() {
-            return Ok(BTreeMap::new());
-        }
-
-        match bounded::read_regular(path, MAX_KEY_FILE_BYTES) {
-            Ok(text) => Ok(BTreeMap::from([(ARCHIVED_KEYS.to_owned(), text)])),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeMap::new()),
-            Err(error) => Err(Error::io_at(path)(error)),
-        }
-    }
-
-    async fn has_file(&self, deletion: &Deletion) -> bool {
-        let plain = self.backup_dir.join(kept::DIRECTORY).join(&deletion.file_name);
-        let exists = move || Ok(plain.exists() || plain.with_added_extension("age").exists());
-        run_blocking(&self.backup_dir, exists).await.unwrap_or(false)
-    }
-}
-
-#[derive(Clone, Debug)]
-struct Deletion {
-    namespace: String,
-    began: Timestamp,
-    file_name: String,
 }
 
 struct DeletionWatch<'a> {
     keeper: &'a NamespaceKeeper,
     store: Arc<dyn Store>,
-    events: Recorder,
+    writer: &'a FileWriter<'a>,
     /// The revision at which the watch resumes. It starts at the beginning, so that the history shows the deletions
     /// that began while this process was not running.
     next_revision: Revision,
@@ -264,44 +203,18 @@ impl DeletionWatch<'_> {
         };
 
         let file_name = kept::file_name(&name, &namespace.uid().unwrap_or_default(), began);
-        let deletion = Deletion { namespace: name, began, file_name };
-        let is_expired = self.keeper.clock.now().duration_since(began) >= RETENTION;
-        if !is_expired && !self.keeper.has_file(&deletion).await {
+        let deletion = Deletion { namespace: name, reference: namespace.object_ref(&()), began, file_name };
+        let is_expired = self.keeper.clock.now().duration_since(began) >= TRASH_RETENTION;
+        if !is_expired && !self.writer.has_file(&deletion).await {
             match capture(objects, stored, self.keeper.max_namespace_bytes).await {
-                Ok(Some(copy)) => self.keep(&namespace, &deletion, copy).await,
+                Ok(Some(copy)) => self.writer.keep(deletion, copy).await,
                 Ok(None) => tracing::debug!(deletion.namespace, "not keeping a namespace without volumes"),
                 Err(CaptureError::Store(error)) => return Err(error),
-                Err(error) => self.report_failure(&namespace, &error),
+                Err(error) => self.writer.report_failure(&deletion, &error),
             }
         }
 
         self.handled.insert(stored.key.clone(), stored.create_revision);
         Ok(())
-    }
-
-    async fn keep(&self, namespace: &Namespace, deletion: &Deletion, copy: Arc<dyn Store>) {
-        match self.keeper.write(deletion, copy).await {
-            Ok(file) => {
-                let name = &deletion.namespace;
-                tracing::info!(file = %file.display(), "keeping the objects of the deleted namespace {name} for three days");
-            }
-            Err(error) => self.report_failure(namespace, &error),
-        }
-        self.keeper.expire().await;
-    }
-
-    fn report_failure(&self, namespace: &Namespace, cause: &dyn std::error::Error) {
-        let name = namespace.name_any();
-        let node = &self.keeper.node;
-        let message = format!(
-            "failed to keep the objects of the deleted namespace {name} on {node}: {cause}; restoring it here \
-             needs a backup"
-        );
-        tracing::warn!("{message}");
-
-        let about = namespace.object_ref(&());
-        let mut event = EventRecord::new(COMPONENT, about, Severity::Warning, "NamespaceNotKept", message);
-        event.instance = node.clone().into();
-        self.events.record(event);
     }
 }

@@ -1,20 +1,21 @@
 //! The files of kept namespaces: `NAMESPACE-TIME-ID.tar.gz`, plus `.age` if encrypted.
 
+use std::cmp::Reverse;
+use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
-use jiff::{SignedDuration, Timestamp};
+use kube_node::internal::TRASH_RETENTION;
 
+use super::disk_space::DiskSpace;
 use crate::internal::PartialFile;
 use crate::{Error, Result};
 
 /// The subdirectory of the backup directory that holds the files.
 pub(super) const DIRECTORY: &str = "namespaces";
-/// How long a namespace is kept, which is as long as a node keeps its volumes.
-pub(super) const RETENTION: SignedDuration = SignedDuration::from_hours(3 * 24);
-const MAX_TOTAL_BYTES: u64 = 1 << 30;
 const MAX_FILES: usize = 1000;
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 /// The number of characters of a namespace's UID that tell two deletions within a second apart.
@@ -78,55 +79,93 @@ pub(super) fn file_name(namespace: &str, uid: &str, deleted_at: Timestamp) -> St
     format!("{namespace}-{}-{id}.tar.gz", deleted_at.strftime(TIME_FORMAT))
 }
 
-/// Deletes the files that are too old, or beyond the limits for all together. Performs blocking I/O.
-pub(super) fn expire(backup_dir: &Path, now: Timestamp) -> Result<()> {
-    PartialFile::remove_abandoned(&backup_dir.join(DIRECTORY));
+/// Deletes the files that are as old as a node keeps volumes, and then evicts those beyond the limits for all together.
+/// Returns the evicted ones. Performs blocking I/O.
+pub(super) fn expire(backup_dir: &Path, now: Timestamp) -> Result<Vec<KeptNamespace>> {
+    let dir = backup_dir.join(DIRECTORY);
+    PartialFile::remove_abandoned(&dir);
 
-    // A file that cannot be deleted does not keep the others.
-    let mut outcome = Ok(());
-    for file in expired(&KeptNamespace::list(backup_dir)?, now) {
-        match std::fs::remove_file(&file.path) {
-            Ok(()) => tracing::info!(file = %file.path.display(), "deleted an expired namespace's objects"),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => outcome = Err(Error::io_at(&file.path)(error)),
+    let mut files = KeptNamespace::list(backup_dir)?;
+    for file in files.extract_if(.., |file| now.duration_since(file.time) >= TRASH_RETENTION) {
+        if remove(&file) {
+            tracing::info!(file = %file.path.display(), "deleted an expired namespace's objects");
         }
     }
-    outcome
+    if files.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let max_bytes = DiskSpace::of(&dir)?.share();
+    let mut evicted = Vec::new();
+    while let Some(index) = next_eviction(&files, max_bytes) {
+        let file = files.remove(index);
+        if remove(&file) {
+            evicted.push(file);
+        }
+    }
+    Ok(evicted)
 }
 
-/// Returns the oldest of `files`, which are ordered by time, that must go.
-fn expired(files: &[KeptNamespace], now: Timestamp) -> &[KeptNamespace] {
-    let mut total_bytes = 0_u64;
-    for (index, file) in files.iter().enumerate().rev() {
-        total_bytes = total_bytes.saturating_add(file.bytes);
-        let is_over_limit = total_bytes > MAX_TOTAL_BYTES || files.len() - index > MAX_FILES;
-        if is_over_limit || now.duration_since(file.time) >= RETENTION {
-            return &files[..=index];
+/// Returns the index of a file to evict, if `files` exceed a limit. It is the largest file of the namespace that takes
+/// the most of that limit, so that one namespace cannot push out the others. Among equals it is the oldest.
+fn next_eviction(files: &[KeptNamespace], max_bytes: u64) -> Option<usize> {
+    let total_bytes = files.iter().map(|file| file.bytes).fold(0, u64::saturating_add);
+    let is_too_large = total_bytes > max_bytes;
+    if !is_too_large && files.len() <= MAX_FILES {
+        return None;
+    }
+
+    let cost = |file: &KeptNamespace| if is_too_large { file.bytes } else { 1 };
+    let mut usage: HashMap<&str, u64> = HashMap::new();
+    for file in files {
+        let used = usage.entry(&file.name).or_default();
+        *used = used.saturating_add(cost(file));
+    }
+
+    (0..files.len()).max_by_key(|&index| {
+        let file = &files[index];
+        (usage[file.name.as_str()], cost(file), Reverse(file.time))
+    })
+}
+
+/// Deletes a file, and returns whether it did. A file that cannot be deleted does not keep the others.
+fn remove(file: &KeptNamespace) -> bool {
+    match std::fs::remove_file(&file.path) {
+        Ok(()) => true,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => false,
+        Err(error) => {
+            tracing::warn!(file = %file.path.display(), %error, "failed to delete a kept namespace; trying again in an hour");
+            false
         }
     }
-    &[]
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn kept_namespaces_expire_by_age_size_and_number() {
-        let now: Timestamp = "2026-01-10T00:00:00Z".parse().unwrap();
-        let check = |files: &[(i64, u64)], expected: usize| {
-            let mut kept = Vec::new();
-            for &(hours, mebibytes) in files {
-                let name = file_name("my-shop", "0a-1b", now - SignedDuration::from_hours(hours));
-                kept.push(KeptNamespace::parse(name.into(), mebibytes << 20).unwrap());
-            }
-            assert!(kept.iter().all(|file| file.name == "my-shop"));
-            assert_eq!(expired(&kept, now), &kept[..expected]);
-        };
+    /// Checks files with these names and sizes, oldest first, against a limit of 100 bytes.
+    #[track_caller]
+    fn check(files: &[(&str, u64)], expected: Option<usize>) {
+        let mut kept = Vec::new();
+        for (second, &(name, bytes)) in (0..).zip(files) {
+            let path = file_name(name, "0a-1b", Timestamp::from_second(second).unwrap());
+            kept.push(KeptNamespace::parse(path.into(), bytes).unwrap());
+            assert_eq!(kept.last().unwrap().name, name);
+        }
+        assert_eq!(next_eviction(&kept, 100), expected);
+    }
 
-        check(&[], 0);
-        check(&[(73, 1), (72, 1), (71, 1), (-5, 1)], 2);
-        check(&[(4, 1), (3, 500), (2, 500), (1, 500)], 2);
-        check(&[(1, 0); MAX_FILES + 3], 3);
+    #[test]
+    fn eviction_takes_from_the_namespace_that_uses_the_most() {
+        check(&[], None);
+        check(&[("my-shop", 1), ("b", 99)], None);
+        check(&[("a", 1), ("b", 70), ("c", 30)], Some(1));
+        check(&[("a", 40), ("b", 30), ("b", 30), ("b", 30)], Some(1));
+
+        let mut many = vec![("b", 0); MAX_FILES];
+        check(&many, None);
+        many.insert(0, ("a", 50));
+        check(&many, Some(1));
     }
 }

@@ -3,14 +3,15 @@
 //! | module | purpose |
 //! |---|---|
 //! | `stored_resource`, `stored_objects` | the keys of a namespace, and their decoding by the API server's storage layers |
-//! | `kept` | the files of kept namespaces, and their expiry |
+//! | `kept`, `disk_space` | the files of kept namespaces, their expiry and their limits |
 //! | `capture` | copies a namespace out of the store's history |
-//! | `keeper` | watches for deletions, and writes the files |
+//! | `keeper`, `writer` | watches for deletions, and writes the files |
 //! | `contents`, `reader` | reads a namespace from a file |
 //! | `restore` | creates its objects through the API |
 
 mod capture;
 mod contents;
+mod disk_space;
 mod keeper;
 mod kept;
 mod reader;
@@ -19,6 +20,7 @@ mod stored_objects;
 mod stored_resource;
 #[cfg(test)]
 mod tests;
+mod writer;
 
 pub use contents::{NamespaceContents, SavedObject, UnreadableObject};
 pub use keeper::NamespaceKeeper;

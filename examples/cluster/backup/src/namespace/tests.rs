@@ -152,10 +152,14 @@ impl Fixture {
     }
 
     async fn warnings(&self) -> Vec<String> {
+        self.events("NamespaceNotKept").await
+    }
+
+    async fn events(&self, reason: &str) -> Vec<String> {
         settle().await;
         let events = Api::<Event>::default_namespaced(self.client.clone()).list(&Default::default()).await;
-        let is_warning = |event: &Event| event.reason.as_deref() == Some("NamespaceNotKept");
-        events.unwrap().into_iter().filter(is_warning).filter_map(|event| event.message).collect()
+        let has_reason = |event: &Event| event.reason.as_deref() == Some(reason);
+        events.unwrap().into_iter().filter(has_reason).filter_map(|event| event.message).collect()
     }
 
     async fn save_snapshot(&self) -> PathBuf {
@@ -308,6 +312,50 @@ async fn failure_to_keep_a_namespace_is_an_event_and_leaves_no_file() {
             assert!(path.ends_with("pki") || path.is_file(), "{}", path.display());
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn keeper_retries_failed_writes_within_its_memory_limit() {
+    for (limit, expected) in [(1 << 20, 2), (100 << 10, 1)] {
+        let mut fixture = Fixture::new(Layout::Own).await;
+        fixture.keeper.max_namespace_bytes = limit;
+        fs::write(&fixture.keeper.backup_dir, "").unwrap();
+        fixture.start_keeper().await;
+
+        for name in ["bank", "shop"] {
+            fixture.create_namespace(name, name).await;
+            fixture
+                .create_volume(name, "Delete", json!({"pv.kubernetes.io/provisioned-by": PROVISIONER}))
+                .await;
+            fixture.delete(name).await;
+        }
+        assert_eq!(fixture.warnings().await.len(), 2);
+
+        fixture.compact().await;
+        fs::remove_file(&fixture.keeper.backup_dir).unwrap();
+        tokio::time::sleep(Duration::from_mins(2)).await;
+        assert_eq!(fixture.kept().await.len(), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn keeper_evicts_the_largest_file_with_an_event() {
+    let fixture = Fixture::new(Layout::Own).await;
+    let dir = fixture.keeper.backup_dir.join(super::kept::DIRECTORY);
+    fs::create_dir_all(&dir).unwrap();
+
+    // The files are sparse.
+    let disk = rustix::fs::statvfs(&dir).unwrap();
+    for (name, hours, bytes) in [("small", 2, 1), ("large", 1, disk.f_blocks * disk.f_frsize / 10)] {
+        let time = fixture.keeper.clock.now() - SignedDuration::from_hours(hours);
+        File::create(dir.join(super::kept::file_name(name, "0", time))).unwrap().set_len(bytes).unwrap();
+    }
+
+    fixture.start_keeper().await;
+    let [kept] = fixture.kept().await.try_into().unwrap();
+    assert_eq!(kept.name, "small");
+    let [event] = fixture.events("KeptNamespaceEvicted").await.try_into().unwrap();
+    assert!(event.contains("namespace large"), "{event}");
 }
 
 #[tokio::test(start_paused = true)]

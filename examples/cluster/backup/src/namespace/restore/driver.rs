@@ -10,11 +10,11 @@ use tokio::time::{Instant, sleep};
 use super::executor::{Executor, Mode};
 use super::facts::VolumeFacts;
 use super::kind::Kind;
-use super::observe::Observer;
+use super::observe::{Observer, use_served_versions};
 use super::plan::plan;
 use super::report::{NamespaceRestoreProgress, NamespaceRestoreReport, OnProgress};
-use super::source::Source;
-use super::volumes::{self, Data};
+use super::source::{NAMESPACE_INDEX, Source};
+use super::volumes::{self, VolumeState};
 use crate::namespace::NamespaceContents;
 use crate::{ClusterTrash, Error, Result, TrashListing};
 
@@ -62,7 +62,8 @@ impl NamespaceRestore {
         contents: &NamespaceContents,
         on_progress: &(dyn Fn(NamespaceRestoreProgress<'_>) + Sync),
     ) -> Result<NamespaceRestoreReport> {
-        let source = Source::new(contents);
+        let mut source = Source::new(contents);
+        use_served_versions(&self.client, &mut source).await?;
         let target = self.name.as_deref().unwrap_or(&source.name);
         check_name(target)?;
 
@@ -75,8 +76,7 @@ impl NamespaceRestore {
         let facts = observer.cluster(volumes, &trash).await?;
         let plan = plan(&source, target, &facts);
 
-        // The Namespace is the source's first object.
-        let mode = match (self.dry_run, facts.live.contains_key(&0)) {
+        let mode = match (self.dry_run, facts.live.contains_key(&NAMESPACE_INDEX)) {
             (false, _) => Mode::Write,
             (true, true) => Mode::ServerDryRun,
             (true, false) => Mode::Predict,
@@ -84,8 +84,15 @@ impl NamespaceRestore {
         let executor = Executor::new(&observer, &plan, &trash.volumes, mode);
         let mut report = executor.run(on_progress).await?;
 
-        for unreadable in &contents.unreadable {
+        for unreadable in &source.unreadable {
             report.failures.push(format!("{}: cannot be read: {}", unreadable.name, unreadable.cause));
+        }
+        if contents.namespace.metadata.deletion_timestamp.is_some() {
+            let name = &source.name;
+            report.failures.push(format!(
+                "Namespace {name}: was being deleted when the backup was taken, so objects may be missing. Restore it \
+                 from its kept file, with `cluster restore --namespace {name}` alone, or from an earlier backup"
+            ));
         }
         Ok(report)
     }
@@ -142,7 +149,7 @@ fn pending_deletion(observer: &Observer<'_>, facts: &VolumeFacts) -> Option<Stri
 
     let mut plans =
         source.of_kind(Kind::Claim).filter_map(|(_, claim)| volumes::plan(source, claim, target, facts));
-    plans.find(|plan| plan.data == Data::Leaving).map(|plan| format!("the PV {}", plan.volume))
+    plans.find(|plan| plan.state == VolumeState::Leaving).map(|plan| format!("the PV {}", plan.volume))
 }
 
 /// Checks a name before it goes into URLs.

@@ -16,6 +16,8 @@ pub(super) struct ClusterFacts {
     pub(super) unavailable: HashMap<ApiResource, String>,
     /// The owners that were not saved and exist, such as cluster-scoped ones.
     pub(super) external_owners: UidMap,
+    /// The owners that were not saved and cannot be looked up, by their saved UID, each with the cause.
+    pub(super) unknown_owners: HashMap<String, String>,
     /// They are only listed for a restore under another name.
     pub(super) cluster_role_bindings: Vec<ClusterRoleBinding>,
     pub(super) volumes: VolumeFacts,
@@ -39,4 +41,6 @@ pub(super) struct VolumeFacts {
 pub(super) struct TrashEntry {
     pub(super) volume: String,
     pub(super) node: String,
+    /// Its last PVC as `NAMESPACE/NAME`, if that is recorded.
+    pub(super) claim: Option<String>,
 }

@@ -32,8 +32,9 @@ pub(super) enum Kind {
     Service,
     Endpoints,
     EndpointSlice,
-    /// Any other built-in kind, such as a Role or NetworkPolicy. None of them starts a pod.
+    /// Any other built-in kind, such as a Role. None of them starts a pod.
     Passive,
+    NetworkPolicy,
     RoleBinding,
     ControllerRevision,
     /// Events, Leases and the like, which describe processes that have ended.
@@ -42,6 +43,8 @@ pub(super) enum Kind {
     /// It follows PVCs and bare pods, which may be older than its limits, and precedes the controllers, whose pods
     /// need its defaults.
     LimitRange,
+    /// It follows what it counts, since a namespace may hold more than its quota admits, but precedes the controllers.
+    ResourceQuota,
     ReplicaSet,
     Job,
     Deployment,
@@ -51,8 +54,6 @@ pub(super) enum Kind {
     CronJob,
     Custom,
     Ingress,
-    /// It is last, since a namespace may hold more than its quota admits.
-    ResourceQuota,
 }
 
 impl Kind {
@@ -77,6 +78,7 @@ impl Kind {
             ("batch", "CronJob") => Self::CronJob,
             ("discovery.k8s.io", "EndpointSlice") => Self::EndpointSlice,
             ("networking.k8s.io", "Ingress") => Self::Ingress,
+            ("networking.k8s.io", "NetworkPolicy") => Self::NetworkPolicy,
             ("rbac.authorization.k8s.io", "RoleBinding") => Self::RoleBinding,
             ("", "Event")
             | ("events.k8s.io" | "coordination.k8s.io" | "certificates.k8s.io" | "storage.k8s.io", _) => {
@@ -106,6 +108,16 @@ impl Kind {
             Self::Deployment => Some("paused"),
             _ => None,
         }
+    }
+
+    /// Whether such an object, or its controller, may start pods.
+    pub(super) fn starts_pods(self) -> bool {
+        self.pod_spec().is_some() || self == Self::Custom
+    }
+
+    /// Whether such an object restricts pods.
+    pub(super) fn is_policy(self) -> bool {
+        matches!(self, Self::NetworkPolicy | Self::LimitRange | Self::ResourceQuota)
     }
 
     /// Whether a controller may create the missing dependents of such an object.

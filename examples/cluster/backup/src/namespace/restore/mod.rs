@@ -9,7 +9,7 @@
 //! | `facts`, `observe` | the state of the cluster, and the requests that read it |
 //! | `plan` | the steps, from the saved objects and the facts |
 //! | `kind`, `source`, `selection`, `order` | which objects are restored, and when |
-//! | `manifest`, `pod`, `status`, `rename` | the form in which an object is written |
+//! | `sanitize`, `pod`, `status`, `rename`, `limits`, `version` | the form in which an object is written |
 //! | `volumes` | where a PVC's data is |
 //! | `ownership` | owners, field managers, and the mark of an unfinished object |
 //! | `executor`, `report` | the writes, and their outcome |
@@ -18,7 +18,7 @@ mod driver;
 mod executor;
 mod facts;
 mod kind;
-mod manifest;
+mod limits;
 mod observe;
 mod order;
 mod ownership;
@@ -26,11 +26,13 @@ mod plan;
 mod pod;
 mod rename;
 mod report;
+mod sanitize;
 mod selection;
 mod source;
 mod status;
 #[cfg(test)]
 mod tests;
+mod version;
 mod volumes;
 
 pub use driver::NamespaceRestore;

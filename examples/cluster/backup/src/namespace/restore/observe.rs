@@ -4,17 +4,39 @@ use std::collections::{HashMap, HashSet};
 
 use k8s_openapi::api::core::v1::{Namespace, PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
+    CustomResourceDefinition, CustomResourceDefinitionSpec,
+};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::{ApiResource, DynamicObject, ListParams, ObjectMeta};
-use kube::core::GroupVersion;
+use kube::core::{GroupVersion, Status};
 use kube::discovery::{Scope, pinned_kind};
 use kube::{Api, Client, ResourceExt};
 
 use super::facts::{ClusterFacts, TrashEntry, VolumeFacts};
 use super::kind::Kind;
-use super::ownership::UidMap;
 use super::source::Source;
+use super::version::served_version;
 use crate::{Error, Result, TrashListing};
+
+#[derive(Debug, thiserror::Error)]
+enum OwnerLookupError {
+    #[error("its name or API version is invalid")]
+    Invalid,
+    #[error("{}", .0.message)]
+    Rejected(Box<Status>),
+    #[error(transparent)]
+    Request(kube::Error),
+}
+
+impl From<kube::Error> for OwnerLookupError {
+    fn from(error: kube::Error) -> Self {
+        match error {
+            kube::Error::Api(status) => Self::Rejected(status),
+            error => Self::Request(error),
+        }
+    }
+}
 
 /// Reads the cluster for the restore of `source` as the namespace `target`.
 pub(super) struct Observer<'a> {
@@ -54,9 +76,11 @@ impl Observer<'_> {
         trash: &TrashListing,
     ) -> Result<ClusterFacts> {
         for deleted in &trash.volumes {
-            volumes
-                .trash
-                .push(TrashEntry { volume: deleted.stored.name.clone(), node: deleted.node.clone() });
+            volumes.trash.push(TrashEntry {
+                volume: deleted.stored.name.clone(),
+                node: deleted.node.clone(),
+                claim: deleted.claim_name(),
+            });
         }
         for error in &trash.unreachable {
             let Error::Kubelet { node, .. } = error else {
@@ -65,11 +89,8 @@ impl Observer<'_> {
             volumes.unreachable.insert(node.clone());
         }
 
-        let mut facts = ClusterFacts {
-            volumes,
-            external_owners: self.external_owners().await?,
-            ..ClusterFacts::default()
-        };
+        let mut facts = ClusterFacts { volumes, ..ClusterFacts::default() };
+        self.read_external_owners(&mut facts).await;
         self.read_objects(&mut facts).await?;
 
         // Only a dry run gets here while the target is being deleted. It predicts the restore after that.
@@ -114,15 +135,11 @@ impl Observer<'_> {
         facts: &mut ClusterFacts,
     ) -> Result<HashMap<String, ObjectMeta>> {
         let api = Api::<DynamicObject>::namespaced_with(self.client.clone(), self.target, resource);
-        let ApiResource { api_version, plural, .. } = resource;
+        let plural = &resource.plural;
 
         let cause = match api.list_metadata(&ListParams::default()).await {
             Ok(list) => return Ok(list.into_iter().map(|live| (live.name_any(), live.metadata)).collect()),
-            Err(kube::Error::Api(status)) if status.code == 404 => {
-                format!(
-                    "the cluster has no {plural} in {api_version}. Install their CRD, and repeat the restore"
-                )
-            }
+            Err(kube::Error::Api(status)) if status.code == 404 => self.why_not_served(resource).await?,
             Err(kube::Error::Api(status)) if Kind::of(resource) == Kind::Custom => {
                 format!("{plural} cannot be listed: {}", status.message)
             }
@@ -132,23 +149,40 @@ impl Observer<'_> {
         Ok(HashMap::new())
     }
 
-    async fn external_owners(&self) -> Result<UidMap> {
-        let mut uids = UidMap::new();
+    async fn why_not_served(&self, resource: &ApiResource) -> Result<String> {
+        let ApiResource { api_version, plural, version, .. } = resource;
+        let remedy = match definition(self.client, resource).await? {
+            None => format!("the cluster has no {plural} in {api_version}. Install their CRD"),
+            Some(definition) => match served_version(&definition, version) {
+                Ok(_) => format!("the CRD of {plural} is not established, or not namespaced. Correct that"),
+                Err(error) => error.to_string(),
+            },
+        };
+        Ok(format!("{remedy}, and repeat the restore"))
+    }
+
+    async fn read_external_owners(&self, facts: &mut ClusterFacts) {
         let mut seen = HashSet::new();
 
         for owner in self.source.objects.iter().flat_map(|saved| saved.object.owner_references()) {
-            if self.source.find(owner).is_none()
-                && seen.insert(&owner.uid)
-                && let Some(uid) = self.live_uid(owner).await?
-            {
-                uids.insert(owner.uid.clone(), uid);
+            if self.source.find(owner).is_some() || !seen.insert(&owner.uid) {
+                continue;
+            }
+            match self.live_uid(owner).await {
+                Ok(Some(uid)) => _ = facts.external_owners.insert(owner.uid.clone(), uid),
+                Ok(None) => {}
+                Err(error) => _ = facts.unknown_owners.insert(owner.uid.clone(), error.to_string()),
             }
         }
-        Ok(uids)
     }
 
     /// Looks an owner up by name, since it has another UID in a rebuilt cluster.
-    async fn live_uid(&self, owner: &OwnerReference) -> Result<Option<String>> {
+    async fn live_uid(&self, owner: &OwnerReference) -> Result<Option<String>, OwnerLookupError> {
+        // A tenant has written the reference, and must not choose the path of an administrator's request.
+        if !is_path_segment(&owner.name) || !owner.api_version.splitn(2, '/').all(is_path_segment) {
+            return Err(OwnerLookupError::Invalid);
+        }
+
         let Ok(version) = owner.api_version.parse::<GroupVersion>() else { return Ok(None) };
         let (resource, capabilities) = match pinned_kind(self.client, &version.with_kind(&owner.kind)).await {
             Ok(found) => found,
@@ -164,4 +198,34 @@ impl Observer<'_> {
         let live = api.get_opt(&owner.name).await?;
         Ok(live.filter(|live| live.metadata.deletion_timestamp.is_none()).and_then(|live| live.uid()))
     }
+}
+
+/// Moves custom resources whose stored version is not served to one that is, where that needs no conversion.
+pub(super) async fn use_served_versions(client: &Client, source: &mut Source) -> Result<()> {
+    let mut definitions = HashMap::new();
+
+    for saved in source.objects.iter_mut().filter(|saved| saved.kind == Kind::Custom) {
+        let resource = &mut saved.resource;
+        if !definitions.contains_key(resource) {
+            definitions.insert(resource.clone(), definition(client, resource).await?);
+        }
+
+        if let Some(definition) = &definitions[resource]
+            && let Ok(version) = served_version(definition, &resource.version)
+        {
+            resource.api_version = format!("{}/{version}", resource.group);
+            version.clone_into(&mut resource.version);
+        }
+    }
+    Ok(())
+}
+
+async fn definition(client: &Client, resource: &ApiResource) -> Result<Option<CustomResourceDefinitionSpec>> {
+    let name = format!("{}.{}", resource.plural, resource.group);
+    let definition = Api::<CustomResourceDefinition>::all(client.clone()).get_opt(&name).await?;
+    Ok(definition.map(|definition| definition.spec))
+}
+
+fn is_path_segment(text: &str) -> bool {
+    !matches!(text, "" | "." | "..") && !text.contains(['/', '%', '?', '#'])
 }

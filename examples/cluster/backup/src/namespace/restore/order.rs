@@ -2,11 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use kube_api_values::quantity::Quantity;
-use serde_json::Value;
-
 use super::kind::Kind;
-use super::source::{Source, SourceObject, items};
+use super::source::Source;
 
 /// The longest chain of owners that is followed. The bound ends a cycle.
 const MAX_DEPTH: usize = 16;
@@ -16,7 +13,7 @@ const MAX_DEPTH: usize = 16;
 pub(super) enum Step {
     /// Creates it without owners and paused, and gives a PVC its data.
     Create(usize),
-    /// Writes its status, and ends the pause.
+    /// Writes its status, and ends the pause or the relaxation of its limits.
     Activate(usize),
     /// Gives it its owners and field managers, which marks it as finished.
     Finish(usize),
@@ -29,8 +26,8 @@ struct Rank {
     height: usize,
 }
 
-/// Returns the steps for the selected objects.
-pub(super) fn steps(source: &Source, selected: &[usize]) -> Vec<Step> {
+/// Returns the steps for the selected objects. Those that are created with `relaxed` limits are completed last.
+pub(super) fn steps(source: &Source, selected: &[usize], relaxed: &BTreeSet<usize>) -> Vec<Step> {
     let order = creation_order(source, selected);
     let mut positions = vec![None; source.objects.len()];
     for (position, &index) in order.iter().enumerate() {
@@ -43,6 +40,7 @@ pub(super) fn steps(source: &Source, selected: &[usize]) -> Vec<Step> {
     for (position, &index) in order.iter().enumerate() {
         if let Some(last) = source.owners(index).filter_map(|owner| positions[owner]).max()
             && last > position
+            && !relaxed.contains(&index)
         {
             waiting[last].push(Step::Finish(index));
             has_later_owner[position] = true;
@@ -51,8 +49,13 @@ pub(super) fn steps(source: &Source, selected: &[usize]) -> Vec<Step> {
 
     let mut steps = Vec::new();
     for (position, &index) in order.iter().enumerate() {
-        // An operator sees a custom resource at once, so its status cannot wait for the dependents.
         steps.push(Step::Create(index));
+        if relaxed.contains(&index) {
+            steps.append(&mut waiting[position]);
+            continue;
+        }
+
+        // An operator sees a custom resource at once, so its status cannot wait for the dependents.
         if source.objects[index].kind.pause_field().is_some() {
             steps.append(&mut waiting[position]);
         }
@@ -63,22 +66,42 @@ pub(super) fn steps(source: &Source, selected: &[usize]) -> Vec<Step> {
             steps.push(Step::Finish(index));
         }
     }
+
+    for &index in relaxed {
+        steps.extend([Step::Activate(index), Step::Finish(index)]);
+    }
     steps
 }
 
-/// Returns, for each object, those without which its controller would start on an empty or newly generated
-/// replacement.
+/// Returns, for each object, those without which its controller would start unrestricted, or on an empty or newly
+/// generated replacement.
 pub(super) fn prerequisites(source: &Source, selected: &[usize]) -> Vec<BTreeSet<usize>> {
     let mut required = vec![BTreeSet::new(); source.objects.len()];
+    let claims = Vec::from_iter(source.of_kind(Kind::Claim));
+    let policies =
+        Vec::from_iter(source.objects.iter().enumerate().filter(|(_, saved)| saved.kind.is_policy()));
+
+    // Any of these may be a custom resource's: an operator often creates PVCs without an owner, and the owners of an
+    // unreadable object are unknown.
+    let mut operator_state = Vec::new();
+    for (index, saved) in source.objects.iter().enumerate() {
+        if saved.kind == Kind::Claim || saved.unreadable.is_some() {
+            operator_state.push(index);
+        }
+    }
 
     for index in creation_order(source, selected) {
         let saved = &source.objects[index];
 
-        // An operator often creates PVCs without an owner, so any of them may be a custom resource's.
-        for (claim_index, claim) in source.of_kind(Kind::Claim) {
-            if saved.kind == Kind::Custom || saved.mounts(claim.name()) {
-                required[index].insert(claim_index);
-            }
+        if saved.kind.starts_pods() {
+            let earlier = policies.iter().filter(|(_, policy)| policy.kind < saved.kind);
+            required[index].extend(earlier.map(|(index, _)| index));
+        }
+        if saved.kind == Kind::Custom {
+            required[index].extend(&operator_state);
+        } else if saved.mounts_claims() {
+            let mounted = claims.iter().filter(|(_, claim)| saved.mounts(claim.name()));
+            required[index].extend(mounted.map(|(index, _)| index));
         }
 
         for owner in source.owners(index) {
@@ -99,12 +122,7 @@ pub(super) fn prerequisites(source: &Source, selected: &[usize]) -> Vec<BTreeSet
 
 /// Sorts objects by kind, and moves an owner behind the dependents that its controller could generate.
 fn creation_order(source: &Source, selected: &[usize]) -> Vec<usize> {
-    let mut ranks = Vec::new();
-    for saved in &source.objects {
-        // Admission checks every update of a PVC, so such a LimitRange would keep it from getting its owner.
-        let is_late = saved.kind == Kind::LimitRange && rejects_a_claim(saved, source);
-        ranks.push(Rank { kind: if is_late { Kind::ResourceQuota } else { saved.kind }, height: 0 });
-    }
+    let mut ranks = Vec::from_iter(source.objects.iter().map(|saved| Rank { kind: saved.kind, height: 0 }));
 
     for _ in 0..MAX_DEPTH {
         for &index in selected {
@@ -120,23 +138,4 @@ fn creation_order(source: &Source, selected: &[usize]) -> Vec<usize> {
     let mut order = selected.to_vec();
     order.sort_by_key(|&index| (ranks[index], source.objects[index].name()));
     order
-}
-
-fn rejects_a_claim(limit_range: &SourceObject, source: &Source) -> bool {
-    let limits = items(limit_range.at("/spec/limits"));
-    let mut claim_limits = limits.iter().filter(|limit| limit["type"] == "PersistentVolumeClaim");
-
-    claim_limits.any(|limit| {
-        let mut sizes = source
-            .of_kind(Kind::Claim)
-            .filter_map(|(_, claim)| storage(claim.at("/spec/resources/requests")));
-        sizes.any(|size| {
-            storage(&limit["min"]).is_some_and(|min| size < min)
-                || storage(&limit["max"]).is_some_and(|max| size > max)
-        })
-    })
-}
-
-fn storage(resources: &Value) -> Option<Quantity> {
-    resources["storage"].as_str()?.parse().ok()
 }

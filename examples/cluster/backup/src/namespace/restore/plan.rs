@@ -7,13 +7,14 @@ use kube::api::DynamicObject;
 
 use super::facts::ClusterFacts;
 use super::kind::Kind;
-use super::manifest::{caveat, is_blank_default_account, is_default_account, manifest};
+use super::limits::Demands;
 use super::order::{self, Step};
 use super::ownership::{UidMap, is_unfinished};
 use super::rename::Rename;
+use super::sanitize::{caveat, is_blank_default_account, is_default_account, sanitize};
 use super::selection::{Omission, omissions};
-use super::source::{Source, SourceObject, set_field};
-use super::volumes::{self, Data, VolumePlan};
+use super::source::{Source, SourceObject, remove_fields, set_field};
+use super::volumes::{self, VolumePlan, VolumeState};
 
 #[derive(Debug)]
 pub(super) struct RestorePlan {
@@ -21,6 +22,8 @@ pub(super) struct RestorePlan {
     pub(super) objects: BTreeMap<usize, ObjectPlan>,
     pub(super) omitted: BTreeMap<usize, Omission>,
     pub(super) steps: Vec<Step>,
+    /// The ResourceQuotas and LimitRanges that get their saved spec only at the end.
+    pub(super) relaxed: BTreeSet<usize>,
     /// The UIDs of the objects and owners that already exist.
     pub(super) uids: UidMap,
     /// Remarks about the namespace as a whole.
@@ -36,6 +39,8 @@ pub(super) struct ObjectPlan {
     pub(super) volume: Option<VolumePlan>,
     /// Remarks for the report, if the object is restored.
     pub(super) notes: Vec<String>,
+    /// A failure for each owner that cannot be looked up. The object is restored without it.
+    pub(super) owner_failures: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,11 +68,17 @@ pub(super) fn plan(source: &Source, target: &str, facts: &ClusterFacts) -> Resto
     }
 
     let mut prerequisites = order::prerequisites(source, &selected);
+    let demands = Demands::of(source);
+    let mut relaxed = BTreeSet::new();
     let mut objects = BTreeMap::new();
     let mut uids = facts.external_owners.clone();
     for &index in &selected {
         let mut object = plan_object(source, index, target, facts);
         object.prerequisites = std::mem::take(&mut prerequisites[index]);
+        if let Some(spec) = demands.relaxed_spec(&source.objects[index]) {
+            set_field(&mut object.manifest.data, "", "spec", spec);
+            relaxed.insert(index);
+        }
         objects.insert(index, object);
 
         if let Some(live) = facts.live.get(&index)
@@ -87,12 +98,14 @@ pub(super) fn plan(source: &Source, target: &str, facts: &ClusterFacts) -> Resto
             source.name
         ));
     }
-    RestorePlan { objects, omitted, steps: order::steps(source, &selected), uids, notes }
+
+    let steps = order::steps(source, &selected, &relaxed);
+    RestorePlan { objects, omitted, steps, relaxed, uids, notes }
 }
 
 fn plan_object(source: &Source, index: usize, target: &str, facts: &ClusterFacts) -> ObjectPlan {
     let saved = &source.objects[index];
-    let mut manifest = manifest(saved, target);
+    let mut manifest = sanitize(saved, target);
     let mut action = action(saved, index, facts);
     let mut notes = Vec::from_iter(caveat(saved).map(str::to_owned));
 
@@ -102,35 +115,50 @@ fn plan_object(source: &Source, index: usize, target: &str, facts: &ClusterFacts
         notes.extend(rename.caveats(saved.kind, &manifest));
     }
 
+    let mut owner_failures = Vec::new();
     for owner in saved.object.owner_references() {
-        if source.find(owner).is_none() && !facts.external_owners.contains_key(&owner.uid) {
+        if let Some(cause) = facts.unknown_owners.get(&owner.uid) {
+            owner_failures.push(format!(
+                "lacks its owner {} {}, which cannot be looked up: {cause}",
+                owner.kind, owner.name
+            ));
+        } else if source.find(owner).is_none() && !facts.external_owners.contains_key(&owner.uid) {
             notes.push(format!("has lost its owner {} {}, which does not exist", owner.kind, owner.name));
         }
     }
 
     let volume =
         if saved.kind == Kind::Claim { volumes::plan(source, saved, target, &facts.volumes) } else { None };
-    if let Some(VolumePlan { volume, data }) = &volume {
+    if let Some(VolumePlan { volume, state }) = &volume {
         set_field(&mut manifest.data, "/spec", "volumeName", volume.as_str().into());
-        if let Data::Wrong(cause) = data {
+        if let VolumeState::Wrong(cause) = state {
             action = Action::Refuse(format!("its volume {volume} {cause}"));
         }
+    } else if saved.kind == Kind::Claim {
+        remove_fields(&mut manifest.data, "/spec", &["volumeName"]);
     }
-    ObjectPlan { action, manifest, prerequisites: BTreeSet::new(), volume, notes }
+    ObjectPlan { action, manifest, prerequisites: BTreeSet::new(), volume, notes, owner_failures }
 }
 
 fn action(saved: &SourceObject, index: usize, facts: &ClusterFacts) -> Action {
     if let Some(cause) = facts.unavailable.get(&saved.resource) {
         return Action::Refuse(cause.clone());
     }
-    let Some(live) = facts.live.get(&index) else { return Action::Create };
+    let Some(live) = facts.live.get(&index) else {
+        return match &saved.unreadable {
+            Some(cause) => Action::Refuse(format!(
+                "cannot be read: {cause}. Repeat the restore with its keys, or once you have created it yourself"
+            )),
+            None => Action::Create,
+        };
+    };
 
     if live.deletion_timestamp.is_some() {
         return Action::Refuse(
             "one of this name is being deleted. Repeat the restore when it is gone".to_owned(),
         );
     }
-    if is_unfinished(live) {
+    if is_unfinished(live) && saved.unreadable.is_none() {
         return Action::Resume;
     }
 

@@ -3,7 +3,7 @@
 use kube::ResourceExt;
 
 use super::kind::Kind;
-use super::source::{Source, SourceObject};
+use super::source::{Source, SourceObject, items};
 
 const ENDPOINTS_MANAGER: &str = "endpoints.kubernetes.io/managed-by";
 const SLICE_MANAGER: &str = "endpointslice.kubernetes.io/managed-by";
@@ -67,6 +67,7 @@ fn is_regenerated(source: &Source, saved: &SourceObject) -> bool {
     match saved.kind {
         Kind::Transient => true,
         Kind::Pod => saved.controller().is_some(),
+        Kind::Claim => is_ephemeral(source, saved),
         Kind::ConfigMap => saved.name() == "kube-root-ca.crt",
         Kind::EndpointSlice => label(SLICE_MANAGER).is_some_and(|name| SLICE_CONTROLLERS.contains(&name)),
         Kind::Endpoints => match source
@@ -78,6 +79,17 @@ fn is_regenerated(source: &Source, saved: &SourceObject) -> bool {
         },
         _ => false,
     }
+}
+
+/// Whether a PVC was generated for a pod's ephemeral volume.
+fn is_ephemeral(source: &Source, claim: &SourceObject) -> bool {
+    let Some(owner) = claim.controlling_pod().and_then(|owner| source.find(owner)) else { return false };
+    let pod = &source.objects[owner];
+
+    let Some(name) = claim.name().strip_prefix(&format!("{}-", pod.name())) else { return false };
+    items(pod.at("/spec/volumes"))
+        .iter()
+        .any(|volume| volume["name"] == name && volume["ephemeral"].is_object())
 }
 
 /// Returns the omission of an object's owners, if all of them are omitted.

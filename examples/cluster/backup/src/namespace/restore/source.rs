@@ -2,7 +2,10 @@
 
 use std::collections::HashMap;
 
-use k8s_openapi::api::core::v1::{Namespace, PersistentVolume, PersistentVolumeClaim};
+use k8s_openapi::api::core::v1::{
+    ConfigMap, LimitRange, Namespace, PersistentVolume, PersistentVolumeClaim, ResourceQuota, Secret,
+};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt;
 use kube::api::{ApiResource, DynamicObject, ObjectMeta};
@@ -10,7 +13,10 @@ use kube_ctrl::localpath::VolumeRecord;
 use serde_json::{Value, json};
 
 use super::kind::Kind;
-use crate::namespace::NamespaceContents;
+use crate::namespace::{NamespaceContents, UnreadableObject};
+
+/// The index of the Namespace among a [`Source`]'s objects.
+pub(super) const NAMESPACE_INDEX: usize = 0;
 
 /// A saved namespace. The other modules refer to its objects by their index.
 #[derive(Debug)]
@@ -20,6 +26,8 @@ pub(super) struct Source {
     /// The Namespace itself, and then its objects.
     pub(super) objects: Vec<SourceObject>,
     pub(super) volumes: Vec<PersistentVolume>,
+    /// The unreadable objects that have no placeholder among `objects`.
+    pub(super) unreadable: Vec<UnreadableObject>,
     by_uid: HashMap<String, usize>,
 }
 
@@ -29,6 +37,8 @@ pub(super) struct SourceObject {
     pub(super) kind: Kind,
     pub(super) resource: ApiResource,
     pub(super) object: DynamicObject,
+    /// The cause, if this is only the placeholder of an unreadable object that others may need.
+    pub(super) unreadable: Option<String>,
 }
 
 impl Source {
@@ -51,9 +61,23 @@ impl Source {
             }
         }
 
+        let mut unreadable = Vec::new();
+        for object in &contents.unreadable {
+            match placeholder(object) {
+                Some(placeholder) if !is_derived(&placeholder, &objects) => objects.push(placeholder),
+                _ => unreadable.push(object.clone()),
+            }
+        }
+
         let uids = objects.iter().enumerate().filter_map(|(index, saved)| Some((saved.object.uid()?, index)));
         let by_uid = uids.collect();
-        Self { name: contents.namespace.name_any(), objects, volumes: contents.volumes.clone(), by_uid }
+        Self {
+            name: contents.namespace.name_any(),
+            objects,
+            volumes: contents.volumes.clone(),
+            unreadable,
+            by_uid,
+        }
     }
 
     /// Returns the index of an owner, unless it is cluster-scoped or was already gone.
@@ -73,7 +97,7 @@ impl Source {
 
 impl SourceObject {
     fn new(resource: ApiResource, object: DynamicObject) -> Self {
-        Self { kind: Kind::of(&resource), resource, object }
+        Self { kind: Kind::of(&resource), resource, object, unreadable: None }
     }
 
     fn built_in(resource: ApiResource, metadata: ObjectMeta, data: Value) -> Self {
@@ -97,6 +121,20 @@ impl SourceObject {
 
     pub(super) fn controller(&self) -> Option<&OwnerReference> {
         self.object.owner_references().iter().find(|owner| owner.controller == Some(true))
+    }
+
+    /// Returns the pod that controls it. The volume of such a PVC is erased with it.
+    pub(super) fn controlling_pod(&self) -> Option<&OwnerReference> {
+        self.controller().filter(|owner| owner.api_version == "v1" && owner.kind == "Pod")
+    }
+
+    /// Whether its pods mount any PVC.
+    pub(super) fn mounts_claims(&self) -> bool {
+        let Some(pod_spec) = self.kind.pod_spec() else { return false };
+        let names_claim = items(&self.at(pod_spec)["volumes"])
+            .iter()
+            .any(|volume| volume["persistentVolumeClaim"].is_object());
+        names_claim || !items(self.at("/spec/volumeClaimTemplates")).is_empty()
     }
 
     /// Whether its pods mount the PVC of this name.
@@ -147,7 +185,32 @@ fn missing_claim(volume: &PersistentVolume, objects: &[SourceObject]) -> Option<
         return None;
     }
 
-    let PersistentVolumeClaim { metadata, spec, .. } = record.to_claim(&volume.name_any());
+    let PersistentVolumeClaim { mut metadata, spec, .. } = record.to_claim(&volume.name_any());
+    metadata.uid = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref()?.uid.clone());
     let resource = ApiResource::erase::<PersistentVolumeClaim>(&());
     Some(SourceObject::built_in(resource, metadata, json!({"spec": spec})))
+}
+
+/// Returns an empty object for an unreadable one, if its kind holds state or restricts pods.
+fn placeholder(unreadable: &UnreadableObject) -> Option<SourceObject> {
+    let (resource, name) = unreadable.name.split_once('/')?;
+    let resource = match resource {
+        "configmaps" => ApiResource::erase::<ConfigMap>(&()),
+        "limitranges" => ApiResource::erase::<LimitRange>(&()),
+        "networkpolicies.networking.k8s.io" => ApiResource::erase::<NetworkPolicy>(&()),
+        "persistentvolumeclaims" => ApiResource::erase::<PersistentVolumeClaim>(&()),
+        "resourcequotas" => ApiResource::erase::<ResourceQuota>(&()),
+        "secrets" => ApiResource::erase::<Secret>(&()),
+        _ => return None,
+    };
+
+    let metadata = ObjectMeta { name: Some(name.to_owned()), ..ObjectMeta::default() };
+    let empty = SourceObject::built_in(resource, metadata, json!({}));
+    Some(SourceObject { unreadable: Some(unreadable.cause.clone()), ..empty })
+}
+
+/// Whether a placeholder is for a PVC that has been derived from its PV.
+fn is_derived(placeholder: &SourceObject, objects: &[SourceObject]) -> bool {
+    placeholder.kind == Kind::Claim
+        && objects.iter().any(|saved| saved.kind == Kind::Claim && saved.name() == placeholder.name())
 }

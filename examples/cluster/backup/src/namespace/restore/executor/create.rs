@@ -9,9 +9,9 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::super::kind::Kind;
-use super::super::manifest::{is_blank_default_account, is_default_account, release_allocation};
 use super::super::plan::Action;
-use super::super::volumes::{Data, MissingData, VolumePlan};
+use super::super::sanitize::{is_blank_default_account, is_default_account, release_allocation};
+use super::super::volumes::{MissingData, VolumePlan, VolumeState};
 use super::{Executor, Mode, State, patch_params};
 use crate::{ClusterTrash, Error, Result};
 
@@ -117,12 +117,12 @@ impl Executor<'_> {
     }
 
     async fn restore_data(&mut self, index: usize, plan: &VolumePlan) -> Result<()> {
-        let VolumePlan { volume, data } = plan;
+        let VolumePlan { volume, state } = plan;
         let is_dry_run = self.mode != Mode::Write;
 
-        match data {
-            Data::Ready | Data::Wrong(_) => {}
-            Data::Trashed(position) => {
+        match state {
+            VolumeState::Ready | VolumeState::Wrong(_) => {}
+            VolumeState::Trashed(position) => {
                 let deleted = &self.trash[*position];
                 if is_dry_run {
                     // This fails, as the restore would, if the volume has no record.
@@ -136,24 +136,25 @@ impl Executor<'_> {
                     &format!("gets its data back from the deleted volume {volume} on {}", deleted.node),
                 );
             }
-            Data::Retained { former_uid } => {
+            VolumeState::Retained { former_uid } => {
                 if !is_dry_run {
                     self.rebind(index, volume, former_uid).await?;
                 }
                 self.note(index, &format!("is bound to the retained PV {volume} again"));
             }
-            Data::Leaving if is_dry_run => {
+            VolumeState::Leaving if is_dry_run => {
                 self.note(
                     index,
                     &format!("has to wait for its volume {volume}, which is still being deleted"),
                 );
             }
-            Data::Leaving => self.report_pending(index, volume, &MissingData::Leaving),
-            Data::Missing(cause) => self.report_pending(index, volume, cause),
+            VolumeState::Leaving => self.report_pending(index, volume, &MissingData::Leaving),
+            VolumeState::Missing(cause) => self.report_pending(index, volume, cause),
         }
 
-        let has_volume = matches!(data, Data::Ready | Data::Trashed(_) | Data::Retained { .. });
-        let is_untouched = *data == Data::Ready && self.states.get(&index) == Some(&State::Existing);
+        let has_volume =
+            matches!(state, VolumeState::Ready | VolumeState::Trashed(_) | VolumeState::Retained { .. });
+        let is_untouched = *state == VolumeState::Ready && self.states.get(&index) == Some(&State::Existing);
         if has_volume && !is_untouched && !is_dry_run {
             self.wait_until_bound(index, volume).await?;
         }

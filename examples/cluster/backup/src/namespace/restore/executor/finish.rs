@@ -10,7 +10,7 @@ use super::super::kind::Kind;
 use super::super::ownership::{is_unfinished, managed_fields, owner_references};
 use super::super::source::set_field;
 use super::super::status::{awaits_status, needs_status, restored_status};
-use super::super::volumes::Data;
+use super::super::volumes::VolumeState;
 use super::{Executor, State, patch_params};
 use crate::Result;
 
@@ -24,6 +24,8 @@ enum Change {
     Status,
     /// Gives this field of the spec its saved value.
     Unpause(&'static str),
+    /// Replaces relaxed limits with the saved ones.
+    Limits,
     Owners,
     FieldManagers,
 }
@@ -33,6 +35,9 @@ impl Executor<'_> {
         let saved = &self.source.objects[index];
         if needs_status(saved) {
             self.change(index, Change::Status).await?;
+        }
+        if self.plan.relaxed.contains(&index) {
+            self.change(index, Change::Limits).await?;
         }
         if let Some(field) = saved.kind.pause_field() {
             self.change(index, Change::Unpause(field)).await?;
@@ -47,10 +52,12 @@ impl Executor<'_> {
         }
 
         // It stays unfinished while it lacks an owner or its data, so that a repeated restore goes on from here.
-        let lacks_owner =
-            self.source.owners(index).any(|owner| self.states.get(&owner) == Some(&State::Failed));
-        let volume = self.plan.objects[&index].volume.as_ref();
-        let lacks_data = volume.is_some_and(|volume| matches!(volume.data, Data::Missing(_) | Data::Leaving));
+        let object = &self.plan.objects[&index];
+        let lacks_owner = !object.owner_failures.is_empty()
+            || self.source.owners(index).any(|owner| self.states.get(&owner) == Some(&State::Failed));
+        let volume = object.volume.as_ref();
+        let lacks_data = volume
+            .is_some_and(|volume| matches!(volume.state, VolumeState::Missing(_) | VolumeState::Leaving));
         if lacks_owner || lacks_data {
             return Ok(());
         }
@@ -93,6 +100,7 @@ impl Executor<'_> {
             Change::Unpause(field) => {
                 json!({"metadata": {"resourceVersion": version}, "spec": {field: saved.at("/spec")[field]}})
             }
+            Change::Limits => json!({"metadata": {"resourceVersion": version}, "spec": saved.at("/spec")}),
             Change::Owners => {
                 let Some(owners) = owner_references(&saved.object.metadata, &live.metadata, &self.uids)
                 else {

@@ -9,12 +9,12 @@ use kube::api::{DynamicObject, PatchParams, PostParams};
 use kube::{Api, Client};
 
 use super::kind::Kind;
-use super::manifest::is_blank_default_account;
 use super::observe::Observer;
 use super::order::Step;
 use super::ownership::{FIELD_MANAGER, UidMap};
 use super::plan::RestorePlan;
 use super::report::{NamespaceRestoreProgress, NamespaceRestoreReport, OnProgress};
+use super::sanitize::is_blank_default_account;
 use super::selection::Omission;
 use super::source::Source;
 use crate::{DeletedVolume, Error, Result};
@@ -84,8 +84,8 @@ impl<'a> Executor<'a> {
                     on_progress(NamespaceRestoreProgress::Restoring { done: self.states.len(), total });
                     (index, self.create(index).await)
                 }
-                Step::Activate(index) if self.is_unfinished(index) => (index, self.activate(index).await),
-                Step::Finish(index) if self.is_unfinished(index) => (index, self.finish(index).await),
+                Step::Activate(index) if self.needs_completion(index) => (index, self.activate(index).await),
+                Step::Finish(index) if self.needs_completion(index) => (index, self.finish(index).await),
                 Step::Activate(_) | Step::Finish(_) => continue,
             };
 
@@ -104,7 +104,7 @@ impl<'a> Executor<'a> {
         Ok(self.report)
     }
 
-    fn is_unfinished(&self, index: usize) -> bool {
+    fn needs_completion(&self, index: usize) -> bool {
         self.mode == Mode::Write && matches!(self.states.get(&index), Some(State::Created | State::Resumed))
     }
 
@@ -134,6 +134,9 @@ impl<'a> Executor<'a> {
                     self.report.restored.push(self.title(index));
                     for text in &plan.objects[&index].notes {
                         self.note(index, text);
+                    }
+                    for cause in &plan.objects[&index].owner_failures {
+                        self.report.failures.push(format!("{}: {cause}", self.title(index)));
                     }
                 }
             }

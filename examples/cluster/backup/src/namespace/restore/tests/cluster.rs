@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::shop::{Shop, deployment, settle};
 use crate::{NamespaceContents, NamespaceRestoreReport};
 
-const DENY_CLAIMS: &str = "
+pub(super) const DENY_CLAIMS: &str = "
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata: {name: deny}
@@ -68,18 +68,18 @@ spec: {hard: {persistentvolumeclaims: '0'}}
 ";
 
 #[track_caller]
-fn assert_lines(lines: &[String], expected: &[&str]) {
+pub(super) fn assert_lines(lines: &[String], expected: &[&str]) {
     for text in expected {
         assert!(lines.iter().any(|line| line.contains(text)), "expected {text:?} in {lines:#?}");
     }
 }
 
 #[track_caller]
-fn assert_complete(report: &NamespaceRestoreReport) {
+pub(super) fn assert_complete(report: &NamespaceRestoreReport) {
     assert!(report.failures.is_empty(), "{report:#?}");
 }
 
-fn names(contents: &NamespaceContents, kind: &str) -> Vec<String> {
+pub(super) fn names(contents: &NamespaceContents, kind: &str) -> Vec<String> {
     let of_kind = contents.objects.iter().filter(|saved| saved.resource.kind == kind);
     of_kind.map(|saved| saved.object.name_any()).collect()
 }
@@ -254,6 +254,8 @@ async fn restore_rebinds_a_retained_volume_despite_later_limits() {
     assert_complete(&shop.restore(&saved).await.unwrap());
     let claim = shop.get("v1", "PersistentVolumeClaim", "shop/files").await;
     assert!(claim["status"]["phase"] == "Bound" && claim["spec"]["volumeName"] == "nfs", "{claim}");
+    let limit_range = shop.get("v1", "LimitRange", "shop/small").await;
+    assert_eq!(limit_range["spec"]["limits"][0]["max"]["storage"], "1Mi");
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,6 +1,7 @@
 //! Table tests of the plan, and restores into a simulated cluster.
 
 mod cluster;
+mod faults;
 mod plan;
 mod shop;
 mod volumes;

@@ -104,7 +104,7 @@ fn restore_creates_dependents_before_their_controllers() {
                 bare("Pod", "p"),
                 bare(CLAIM, "c"),
             ],
-            "+c >c =c +p >p =p +l >l =l +j >j =j +q >q =q",
+            "+c >c =c +p >p =p +l >l =l +q >q =q +j >j =j",
         ),
         (
             vec![
@@ -236,11 +236,11 @@ fn restore_derives_an_unreadable_claim_from_its_volume() {
 }
 
 #[test]
-fn restore_delays_only_a_limit_range_that_rejects_a_claim() {
+fn restore_relaxes_only_a_limit_range_that_rejects_a_claim() {
     let limits = json!([{"type": CLAIM, "max": {"storage": "1Gi"}}]);
     let limit_range = object("LimitRange", "l", json!({"spec": {"limits": limits}}));
 
-    for (size, expected) in [("1024Mi", "+c >c =c +l >l =l +j >j =j"), ("2G", "+c >c =c +j >j =j +l >l =l")] {
+    for (size, expected) in [("1024Mi", "+c >c =c +l >l =l +j >j =j"), ("2G", "+c >c =c +l +j >j =j >l =l")] {
         let claim = object(CLAIM, "c", json!({"spec": {"resources": {"requests": {"storage": size}}}}));
         assert_eq!(steps(&[limit_range.clone(), claim, bare("Job", "j")]), expected);
     }

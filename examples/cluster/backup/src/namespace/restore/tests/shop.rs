@@ -31,6 +31,17 @@ pub(super) struct Proxy {
     pub(super) writes: usize,
     /// The deleted volumes of `node-1`, since a simulated node keeps none.
     pub(super) trash: Vec<Value>,
+    pub(super) is_node_down: bool,
+    /// The prefix of the paths that get a 503.
+    pub(super) unavailable_path: Option<&'static str>,
+}
+
+impl Proxy {
+    fn is_unavailable(&self, path: &str) -> bool {
+        let is_for_node = path.starts_with("/api/v1/nodes/node-1/proxy");
+        (self.is_node_down && is_for_node)
+            || self.unavailable_path.is_some_and(|prefix| path.starts_with(prefix))
+    }
 }
 
 impl Shop {
@@ -190,6 +201,10 @@ async fn forward(
     let is_dry_run = request.uri().query().is_some_and(|query| query.contains("dryRun=All"));
     if request.method() != Method::GET && !is_dry_run {
         proxy.lock().unwrap().writes += 1;
+    }
+
+    if proxy.lock().unwrap().is_unavailable(request.uri().path()) {
+        return Ok(Response::builder().status(503).body(Body::from(b"unavailable".to_vec()))?);
     }
 
     let answer = |value: Value| Response::new(Body::from(value.to_string().into_bytes()));

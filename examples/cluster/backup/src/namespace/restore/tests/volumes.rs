@@ -4,10 +4,10 @@ use serde_json::{Value, from_value, json};
 
 use super::super::facts::{TrashEntry, VolumeFacts};
 use super::super::ownership::unfinished_mark;
-use super::super::volumes::Data::{Leaving, Missing, Ready, Retained, Trashed, Wrong};
-use super::super::volumes::MissingData::{Ambiguous, Gone, InUse, Reused, Unreachable};
+use super::super::volumes::MissingData::{Ambiguous, Foreign, Gone, InUse, Reused, Unreachable};
+use super::super::volumes::VolumeState::{Leaving, Missing, Ready, Retained, Trashed, Wrong};
 use super::super::volumes::WrongData::{Recycled, Replaced};
-use super::super::volumes::{Data, plan};
+use super::super::volumes::{VolumeState, plan};
 use super::{object, source};
 
 fn volume(policy: &str, holder: &str, uid: &str) -> Value {
@@ -23,7 +23,11 @@ fn claim(namespace: &str, uid: &str, volume: &str) -> Value {
 }
 
 fn trashed(node: &str) -> Value {
-    json!({"kind": "trashed", "name": node})
+    deleted_by("shop/data", node)
+}
+
+fn deleted_by(claim: &str, node: &str) -> Value {
+    json!({"kind": "trashed", "name": node, "claim": claim})
 }
 
 fn fact(kind: &str, name: &str) -> Value {
@@ -39,7 +43,11 @@ fn facts(list: &[Value]) -> VolumeFacts {
                 facts.volumes.extend([("pvc-data".into(), from_value(fact.clone()).unwrap())])
             }
             "PersistentVolumeClaim" => facts.claims.push(from_value(fact.clone()).unwrap()),
-            "trashed" => facts.trash.push(TrashEntry { volume: "pvc-data".into(), node: name }),
+            "trashed" => facts.trash.push(TrashEntry {
+                volume: "pvc-data".into(),
+                node: name,
+                claim: fact["claim"].as_str().map(str::to_owned),
+            }),
             "unreachable" => facts.unreachable.extend([name]),
             _ => facts.terminating.extend([name]),
         }
@@ -49,7 +57,7 @@ fn facts(list: &[Value]) -> VolumeFacts {
 
 /// Plans the PVC `shop/data`, whose volume was on the node `home`, for the namespace `copy`.
 #[track_caller]
-fn check(list: &[Value], expected: Option<Data>) {
+fn check(list: &[Value], expected: Option<VolumeState>) {
     let source = source(&[
         object("PersistentVolumeClaim", "data", json!({"spec": {"volumeName": "pvc-data"}})),
         object(
@@ -58,7 +66,7 @@ fn check(list: &[Value], expected: Option<Data>) {
             json!({"metadata": {"annotations": {"kube-node/local-path-node": "home"}}}),
         ),
     ]);
-    assert_eq!(plan(&source, &source.objects[1], "copy", &facts(list)).map(|plan| plan.data), expected);
+    assert_eq!(plan(&source, &source.objects[1], "copy", &facts(list)).map(|plan| plan.state), expected);
 }
 
 #[test]
@@ -107,8 +115,33 @@ fn restore_continues_with_an_existing_claim() {
 #[test]
 fn restore_finds_a_volume_that_is_newer_than_the_backup() {
     let source = source(&[object("PersistentVolumeClaim", "data", json!({"spec": {}}))]);
-    let data = |list: &[Value]| plan(&source, &source.objects[1], "shop", &facts(list)).map(|plan| plan.data);
+    let data =
+        |list: &[Value]| plan(&source, &source.objects[1], "shop", &facts(list)).map(|plan| plan.state);
 
     assert_eq!(data(&[]), None);
     assert_eq!(data(&[trashed("home")]), Some(Trashed(0)));
+}
+
+#[test]
+fn restore_rebinds_only_a_volume_that_the_claim_was_bound_to() {
+    let retained = facts(&[volume("Retain", "shop/data", "other")]);
+    let rebound = Retained { former_uid: "other".into() };
+
+    for (saved_holder, expected) in [("data", rebound), ("other", Missing(Reused("shop/data".into())))] {
+        let source = source(&[
+            object("PersistentVolumeClaim", "data", json!({"spec": {"volumeName": "nfs"}})),
+            object("PersistentVolume", "nfs", volume("Retain", "shop/data", saved_holder)),
+        ]);
+        let volumes = [("nfs".to_owned(), retained.volumes["pvc-data"].clone())].into();
+        let facts = VolumeFacts { volumes, ..VolumeFacts::default() };
+        assert_eq!(plan(&source, &source.objects[1], "shop", &facts).unwrap().state, expected);
+    }
+}
+
+#[test]
+fn restore_takes_only_its_own_claims_deleted_volume() {
+    check(&[deleted_by("bank/data", "home")], Some(Missing(Foreign("bank/data".into()))));
+    check(&[deleted_by("shop/other", "home")], Some(Missing(Foreign("shop/other".into()))));
+    check(&[trashed("home"), deleted_by("bank/data", "home")], Some(Missing(Foreign("bank/data".into()))));
+    check(&[deleted_by("copy/data", "home")], Some(Trashed(0)));
 }

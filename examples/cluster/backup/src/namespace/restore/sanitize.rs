@@ -21,7 +21,7 @@ const JOB_UID_LABELS: [&str; 2] = ["controller-uid", "batch.kubernetes.io/contro
 const TOKEN_SECRET_TYPE: &str = "kubernetes.io/service-account-token";
 
 /// Returns the object to create in the namespace `target`: without owners, paused, and marked as unfinished.
-pub(super) fn manifest(saved: &SourceObject, target: &str) -> DynamicObject {
+pub(super) fn sanitize(saved: &SourceObject, target: &str) -> DynamicObject {
     let old = &saved.object.metadata;
     let metadata = ObjectMeta {
         name: old.name.clone(),
@@ -84,6 +84,15 @@ pub(super) fn caveat(saved: &SourceObject) -> Option<&'static str> {
         }
         Kind::Claim if saved.object.metadata.deletion_timestamp.is_some() => {
             Some("was being deleted, and is restored since a workload mounts it")
+        }
+        Kind::Custom
+            if saved
+                .object
+                .types
+                .as_ref()
+                .is_some_and(|types| types.api_version != saved.resource.api_version) =>
+        {
+            Some("was created through another version, since its CRD does not serve the stored one")
         }
         _ => None,
     }
