@@ -9,10 +9,21 @@ use crate::shell::{assert_contains, assert_refused, eventually, progress};
 
 const HEADING: &str = "A deleted namespace";
 
+const WRITE_CHART: &str = r#"
+mkdir -p greeter/templates
+echo '{apiVersion: v2, name: greeter, version: 1.0.0}' >greeter/Chart.yaml
+cat >greeter/templates/greeting.yaml <<YAML
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: greeter}
+data: {{ toJson .Values }}
+YAML
+"#;
+
 #[test]
 #[ignore = "takes minutes: .ci/long undo"]
 fn deleted_namespace_returns_with_every_row() {
-    if !require_root() || !require_programs(&["kubectl", "postgres", "busybox"]) {
+    if !require_root() || !require_programs(&["kubectl", "postgres", "busybox", "helm", "age-keygen"]) {
         return;
     }
     let network = network_with_postgres();
@@ -25,11 +36,14 @@ fn deleted_namespace_returns_with_every_row() {
     let rows = deploy(&server);
 
     run(&server, "kubectl delete namespace shop").unwrap();
-    restart(&server);
+    restart(&server, FLAGS);
     restore_kept(&server, guide.commands(HEADING, 1));
     assert_eq!(query_in(&server, "shop", CHECKSUM), rows);
+    upgrade_chart(&server);
 
-    restore_copy(&server, guide.commands(HEADING, 2));
+    let rows = restore_copy(&server, guide.commands(HEADING, 2));
+    restore_encrypted(&server);
+    assert_eq!(query_in(&server, "shop-copy", CHECKSUM), rows);
 }
 
 /// Runs PostgreSQL on the worker, and returns the checksum of its rows.
@@ -37,6 +51,8 @@ fn deploy(server: &Machine) -> String {
     run(server, "kubectl cordon one; kubectl create namespace shop; kubectl create namespace other").unwrap();
     run(server, "kubectl apply --server-side -n shop -f ../postgres.yaml").unwrap();
     run(server, "kubectl create secret generic password -n shop --from-literal password=secret").unwrap();
+    run(server, &format!("{WRITE_CHART}helm install greeter ./greeter -n shop --set greeting=hello,old=yes"))
+        .unwrap();
 
     query_in(server, "shop", "create table if not exists items (id int primary key, value text)");
     insert_rows(server, 20_000)
@@ -52,10 +68,10 @@ fn insert_rows(server: &Machine, count: usize) -> String {
     checksum
 }
 
-fn restart(server: &Machine) {
+fn restart(server: &Machine, flags: &str) {
     server.run("kill $(<cluster.pid)").unwrap();
     server.wait("cluster");
-    start(server, FLAGS);
+    start(server, flags);
     eventually(|| run(server, "kubectl get --raw /api/v1/nodes/worker/proxy/healthz"));
 }
 
@@ -78,8 +94,19 @@ fn restore_kept(server: &Machine, commands: &str) {
     run(server, &format!("{changed} | kubectl apply --server-side --dry-run=server -n shop -f -")).unwrap();
 }
 
-/// Restores a backup under another name. The copy gets the volumes once the original has given them up.
-fn restore_copy(server: &Machine, command: &str) {
+/// Changes one field and drops another, which needs both the release's Secret and Helm's field manager.
+fn upgrade_chart(server: &Machine) {
+    assert_contains(
+        &show(server, "helm upgrade greeter ./greeter -n shop --set greeting=hi"),
+        &["REVISION: 2"],
+    );
+    let data = run(server, "kubectl get configmap greeter -n shop -o jsonpath={.data}");
+    assert_eq!(data.unwrap(), r#"{"greeting":"hi"}"#);
+}
+
+/// Restores a backup under another name. The copy gets the volumes once the original has given them up. Returns the
+/// checksum of its rows.
+fn restore_copy(server: &Machine, command: &str) -> String {
     run(server, "cluster backup before.tar.gz").unwrap();
     assert_refused(run(server, command), "is in use by the PVC shop/data-postgres-0");
     let phase =
@@ -90,6 +117,17 @@ fn restore_copy(server: &Machine, command: &str) {
     run(server, "kubectl delete namespace shop --wait=false").unwrap();
     assert_contains(&show(server, command), &["waiting until", "data-postgres-0 gets its data back"]);
     assert_eq!(query_in(server, "shop-copy", CHECKSUM), rows);
+    rows
+}
+
+fn restore_encrypted(server: &Machine) {
+    run(server, "age-keygen -o backup.key").unwrap();
+    restart(server, &format!("{FLAGS} --backup-recipient $(age-keygen -y backup.key)"));
+    run(server, "kubectl delete namespace shop-copy").unwrap();
+
+    let command = "cluster restore --namespace shop-copy";
+    assert_refused(run(server, command), "needs the identity");
+    assert_contains(&show(server, &format!("{command} --identity backup.key")), &["gets its data back"]);
 }
 
 #[track_caller]
