@@ -139,7 +139,7 @@ const DIRS: &[KnownDir] = &[
     KnownDir { path: "sandboxes", generated: SANDBOX_ID },
     KnownDir { path: "store", generated: STORE },
     KnownDir { path: "tmp", generated: "(build|garbage|import|layer)-[0-9a-f]{32}" },
-    KnownDir { path: "volumes", generated: r"\.?pvc-[0-9a-f-]{36}" },
+    KnownDir { path: "volumes", generated: r"\.?pvc-[0-9a-f-]{36}|\.kube-trash" },
 ];
 
 /// The directories to which `cluster restore` and `cluster leave` move entries, a user's files among them.

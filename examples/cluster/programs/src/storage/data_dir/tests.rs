@@ -112,9 +112,9 @@ fn removal_keeps_files_that_a_user_added_later() {
 }
 
 #[test]
-fn removal_deletes_kept_namespaces_like_backups() {
+fn removal_deletes_kept_namespaces_and_deleted_volumes() {
     let mine = "backups/namespaces/shop.tar.gz";
-    let own = "backups/namespaces/my-shop-20260102T030405Z-0a1b2c3d.tar.gz.age";
+    let own = "backups/namespaces/my-shop-20260102T030405Z-0a1b2c3d.tar.gz.age volumes/.kube-trash/1-pvc-a/data/table";
     let dir = dir_with(0o700, mine);
     start(dir.path(), own);
 
