@@ -1,12 +1,9 @@
 //! Decodes objects from JSON.
 
-use kube::core::{PartialObjectMeta, PartialObjectMetaExt};
 use kube_ctrl_json::{from_str, to_string};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use serde_json::value::RawValue;
-
-use crate::unreadable::lenient_metadata;
 
 /// An error from decoding an object.
 pub type ReadError = Box<dyn std::error::Error + Send + Sync>;
@@ -56,14 +53,6 @@ fn fill_null_transition_times(value: &mut Value) {
         }
         _ => {}
     }
-}
-
-/// Decodes the metadata of any object, dropping invalid fields and `managedFields`.
-///
-/// # Errors
-/// Never returns an error, despite the `Result` type.
-pub fn decode_metadata(text: &RawValue) -> Result<PartialObjectMeta, ReadError> {
-    Ok(lenient_metadata(text.get()).into_response_partial())
 }
 
 #[cfg(test)]

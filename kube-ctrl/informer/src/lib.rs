@@ -94,7 +94,7 @@ mod warnings;
 mod watched_map;
 mod wire;
 
-pub use decode::{ReadError, decode, decode_metadata};
+pub use decode::{ReadError, decode};
 pub use event::{Event, Versioned};
 pub use field::Field;
 pub use informer::{Cached, Change, IndexFn, Informer, InformerStats, informer_metrics, revision_of};
@@ -104,5 +104,5 @@ pub use kube_shared_base::{Pacer, next_poll};
 pub use server_version::ServerVersionCache;
 pub use source::{Source, seed_for};
 pub use text::{JsonProjection, ObjectIdentity, raw_member};
-pub use unreadable::UndecodableObject;
+pub use unreadable::{UndecodableObject, decode_metadata};
 pub use watched_map::WatchedMap;

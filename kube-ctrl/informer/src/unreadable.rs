@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::core::{PartialObjectMeta, PartialObjectMetaExt};
 use kube_ctrl_json::from_str;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::{JsonProjection, Key, raw_member};
+use crate::{JsonProjection, Key, ReadError, raw_member};
 
 /// An object that exists but cannot be decoded.
 ///
@@ -39,6 +40,13 @@ impl UndecodableObject {
 }
 
 /// Decodes the metadata of any object, dropping invalid fields and `managedFields`.
+///
+/// # Errors
+/// Never returns an error, despite the `Result` type.
+pub fn decode_metadata(text: &RawValue) -> Result<PartialObjectMeta, ReadError> {
+    Ok(lenient_metadata(text.get()).into_response_partial())
+}
+
 pub(crate) fn lenient_metadata(text: &str) -> ObjectMeta {
     // `managedFields` would take most of the time.
     const METADATA: JsonProjection = JsonProjection::Within(&[("managedFields", JsonProjection::Nothing)]);
