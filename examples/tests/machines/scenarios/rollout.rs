@@ -118,6 +118,9 @@ fn cut_off_machine_reverts_pod_network_by_itself() {
     restart_first(&cluster, THRESHOLD, "--pod-network vxlan");
     await_log(&cluster, "worker", "routes to other machines: vxlan", 1);
     cluster.machine("worker").unplug();
+
+    // The trial's two minutes begin once the start has ended, which takes 40 s without a network.
+    await_log(&cluster, "worker", "This machine is the node", 2);
     await_log(&cluster, "worker", "reverting --pod-network", 1);
     await_status(&cluster, "one", "SettingsRejected");
 
