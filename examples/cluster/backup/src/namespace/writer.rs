@@ -200,7 +200,7 @@ fn prepare(keeper: &NamespaceKeeper, bytes: u64) -> Result<PartialFile> {
     let kept_dir = keeper.backup_dir.join(kept::DIRECTORY);
     DirBuilder::new().recursive(true).mode(0o700).create(&kept_dir).map_err(Error::io_at(&kept_dir))?;
 
-    // Nothing is evicted for room, or whoever fills the disk would take everybody's files.
+    // No file is evicted to free space, or a tenant who fills the disk would evict all others' files.
     for dir in [&keeper.data_dir, &kept_dir] {
         DiskSpace::of(dir)?.check_room(bytes).map_err(Error::io_at(dir))?;
     }

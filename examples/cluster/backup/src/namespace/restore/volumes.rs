@@ -227,7 +227,7 @@ impl VolumeSearch<'_> {
             return node.map(|node| VolumeState::Missing(MissingData::Unreachable(node.clone())));
         };
 
-        // A PVC can name anybody's volume. An older entry is no way out, since its data is outdated.
+        // A PVC can name another tenant's volume. Only the newest entry counts, since older data is outdated.
         let TrashEntry { node, claim, .. } = &trash[newest];
         match claim {
             Some(claim) if !self.is_own_name(claim) => {
